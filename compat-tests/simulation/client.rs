@@ -85,7 +85,9 @@ impl Client {
     }
 
     pub fn connection(&mut self, node: usize) -> &mut Connection {
-        let (name, run, host) = (&self.name, &self.run, self.host(node));
+        let name = &self.name;
+        let run = &self.run;
+        let host = self.host(node);
         self.connections.entry(node).or_insert_with(|| Connection::new(name, run, (host, 9092)))
     }
 

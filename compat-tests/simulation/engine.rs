@@ -106,10 +106,12 @@ fn marks(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 impl World {
     fn new(seed: u64) -> World {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
-        let (sync, read_cache_bytes) = (rng.random_ratio(4, 5), if rng.random_ratio(1, 4) { 4 << 20 } else { 0 });
+        let sync = rng.random_ratio(4, 5);
+        let read_cache_bytes = if rng.random_ratio(1, 4) { 4 << 20 } else { 0 };
         let options = EngineOptions { sync, value_file_bytes_max: FILE_BYTES, read_cache_bytes, ..Default::default() };
         let lifetime = |log: u32| {
-            let (topic, retention_ms) = (KafkaUuid(u128::from(log / 3)), if log == 1 { 1000 } else { -1 });
+            let topic = KafkaUuid(u128::from(log / 3));
+            let retention_ms = if log == 1 { 1000 } else { -1 };
             (log, Lifetime { topic, retention_ms, retention_bytes: -1, is_compacted: log == 2 })
         };
         let rules = UpkeepRules {
@@ -119,7 +121,8 @@ impl World {
             lifetimes: Arc::new(move || (1..LOGS).map(lifetime).collect()),
             ..UpkeepRules::default()
         };
-        let (disk, has_other_values) = (MemoryDisk::new(), rng.random_ratio(1, 3));
+        let disk = MemoryDisk::new();
+        let has_other_values = rng.random_ratio(1, 3);
         let (opened, writes, model, ends, acknowledged, done) = Default::default();
         World {
             rng,
@@ -181,7 +184,9 @@ impl World {
             return Err(format!("{count} writes have survived, and {least} were acknowledged"));
         }
         self.writes.drain(..).take((count - self.earlier) as usize).for_each(|ops| apply(&mut self.opened, &ops));
-        (self.model, self.earlier, self.acknowledged) = (self.opened.clone(), count, Arc::new(count.into()));
+        self.model = self.opened.clone();
+        self.earlier = count;
+        self.acknowledged = Arc::new(count.into());
         self.check(&engine)?;
         if self.rng.random_ratio(3, 4) {
             EngineLayout(&engine).allow_packed_rows();
@@ -189,7 +194,9 @@ impl World {
         if self.rng.random_ratio(1, 3) {
             EngineLayout(&engine).assume_saturated();
         }
-        let (kept, rules, clock) = (engine.clone(), self.rules.clone(), env.clone());
+        let kept = engine.clone();
+        let rules = self.rules.clone();
+        let clock = env.clone();
         env.spawn(async move {
             loop {
                 // A full disk makes it fail, and the next run has to go on from there.
@@ -209,7 +216,8 @@ impl World {
         let log = self.rng.random_range(1..=LOGS);
         let bases: Vec<i64> = self.bases(log).collect();
         let end = bases.last().map_or(0, |last| last + 3);
-        let (from, to) = (self.rng.random_range(0..=end), self.rng.random_range(0..=end));
+        let from = self.rng.random_range(0..=end);
+        let to = self.rng.random_range(0..=end);
         let range = |from: i64, to: i64| Op::DeleteRange(Family::Batches, keys::batch(log, from), keys::batch(log, to));
         let ops = match self.rng.random_range(0..100) {
             0..50 => {
@@ -271,7 +279,8 @@ impl World {
     fn submit(&mut self, engine: &Engine, ops: Vec<Op>) -> Result<(), String> {
         apply(&mut self.model, &ops);
         self.writes.push(ops.clone());
-        let (count, acknowledged) = (self.earlier + self.writes.len() as u64, self.acknowledged.clone());
+        let count = self.earlier + self.writes.len() as u64;
+        let acknowledged = self.acknowledged.clone();
         let mut write = Write::new();
         write.ops = ops;
         write.put(Family::State, keys::format(), count.to_be_bytes().to_vec().into());
@@ -284,8 +293,10 @@ impl World {
         self.disk.set_capacity(None);
         engine.write(Write::new()).await.map_err(|failure| failure.0)?;
         self.disk.flip_every(0);
-        let (range, at) = ((keys::batch(log, 0), keys::batches_end(log)), keys::batch(log, from));
-        let (mut found, bytes) = (Vec::new(), [1, 3000, 1 << 20][self.rng.random_range(0..3)]);
+        let range = (keys::batch(log, 0), keys::batches_end(log));
+        let at = keys::batch(log, from);
+        let mut found = Vec::new();
+        let bytes = [1, 3000, 1 << 20][self.rng.random_range(0..3)];
         let fetched = engine.batches_from_floor(range, at, bytes, &mut |key, batch| {
             found.extend(Key::from_slice(key).map(|key| (key, batch)));
             true

@@ -76,7 +76,9 @@ type Run = fn(u64, bool) -> Result<Report, BrokenInvariant>;
 /// Plays the seeds `1..=count` on every processor, each in a process of its own: libraries keep counters that outlive a
 /// run. Returns the output of the first process in which an invariant broke.
 fn play_all(test: &str, count: u64) -> Result<Vec<Report>, String> {
-    let (next, reports, broken) = (AtomicU64::new(1), Mutex::new(Vec::new()), Mutex::new(None));
+    let next = AtomicU64::new(1);
+    let reports = Mutex::new(Vec::new());
+    let broken = Mutex::new(None);
     let work = || {
         while broken.lock().unwrap().is_none() {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -151,7 +153,8 @@ fn delay_seeds_deliver_once_and_never_early() {
 #[test]
 fn balancing_seeds_come_to_rest() {
     let Some(reports) = play_seeds("balancing_seeds_come_to_rest", BALANCING_SEEDS, run_balancing) else { return };
-    let (count, moves) = (reports.len() as u64, reports.iter().map(|report| report.moves).sum::<u64>());
+    let count = reports.len() as u64;
+    let moves = reports.iter().map(|report| report.moves).sum::<u64>();
     let records: usize = reports.iter().map(|report| report.acknowledged).sum();
     println!("{count} seeds: {moves} moves of the controller, {records} records acknowledged");
     assert!(moves / count > 10, "a controller that moves nothing proves nothing: {moves} moves in {count} runs");
@@ -166,8 +169,10 @@ fn mirroring_seeds_keep_every_invariant() {
 fn tiering_seeds_keep_every_invariant() {
     let Some(reports) = play_seeds("tiering_seeds_keep_every_invariant", TIERING_SEEDS, run_tiering) else { return };
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
-    let (count, reads) = (reports.len() as u64, sum(|report| report.tier_reads));
-    let (seconds, starts) = (sum(|report| report.simulated_ms) / 1000, sum(|report| u64::from(report.starts)));
+    let count = reports.len() as u64;
+    let reads = sum(|report| report.tier_reads);
+    let seconds = sum(|report| report.simulated_ms) / 1000;
+    let starts = sum(|report| u64::from(report.starts));
     println!("{count} seeds: {seconds} simulated seconds, {starts} starts, {reads} fetches from the tier");
     assert!(reads / count > 10, "a tier that is not read proves nothing: {reads} fetches in {count} runs");
 }
@@ -188,7 +193,9 @@ fn engine_seeds_keep_every_invariant() {
         number_in("OTTLA_SEED").map_or(1..=number_in("OTTLA_SEEDS").unwrap_or(ENGINE_SEEDS), |seed| seed..=seed);
     let runs: Vec<_> = seeds.map(|seed| engine::run_engine(seed).unwrap_or_else(|what| panic!("{what}"))).collect();
     let sum = |of: fn(&engine::EngineRun) -> u64| runs.iter().map(of).sum::<u64>();
-    let (power_cuts, sealed, reads) = (sum(|run| run.power_cuts), sum(|run| run.sealed_bytes), sum(|run| run.reads));
+    let power_cuts = sum(|run| run.power_cuts);
+    let sealed = sum(|run| run.sealed_bytes);
+    let reads = sum(|run| run.reads);
     let unsorted = sum(|run| run.unsorted_reads);
     println!(
         "{} seeds: {power_cuts} power cuts, {sealed} bytes sealed, {reads} reads, {unsorted} unsorted",
@@ -246,7 +253,8 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 fn compare_traces(test: &str, seed: u64) {
-    let (first, second) = (trace_of(test, seed), trace_of(test, seed));
+    let first = trace_of(test, seed);
+    let second = trace_of(test, seed);
     assert!(
         first.len() > if test.starts_with("registry") { 100 } else { 500 },
         "seed {seed}: a run that does nothing proves nothing:\n{}",

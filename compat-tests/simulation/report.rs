@@ -38,9 +38,14 @@ impl FromStr for Report {
         let mut numbers =
             line.split(' ').map(|field| field.split_once('=').and_then(|(_, number)| number.parse().ok()));
         let mut next = || numbers.next().flatten().ok_or_else(|| format!("not a report: {line}"));
-        let (events, hash, simulated_ms, starts, acknowledged, moves): (u64, u64, u64, u64, u64, u64) =
-            (next()?, next()?, next()?, next()?, next()?, next()?);
-        let (starts, acknowledged) = (starts as u32, acknowledged as usize);
+        let events: u64 = next()?;
+        let hash: u64 = next()?;
+        let simulated_ms: u64 = next()?;
+        let starts: u64 = next()?;
+        let acknowledged: u64 = next()?;
+        let moves: u64 = next()?;
+        let starts = starts as u32;
+        let acknowledged = acknowledged as usize;
         Ok(Report { events, hash, simulated_ms, starts, acknowledged, moves, tier_reads: next()? })
     }
 }
@@ -110,7 +115,9 @@ pub fn report(
         Ok(simulated_ms) => {
             let (events, hash) = run.fingerprint();
             let acknowledged = run.checkers().logs.values().map(|log| log.acknowledged_count()).sum();
-            let (starts, moves, tier_reads) = (run.starts(), run.moves(), run.tier_reads());
+            let starts = run.starts();
+            let moves = run.moves();
+            let tier_reads = run.tier_reads();
             Ok(Report { events, hash, simulated_ms, starts, acknowledged, moves, tier_reads })
         }
         Err(message) => Err(BrokenInvariant { test, seed, message, last_lines: run.last_lines() }),

@@ -207,8 +207,10 @@ fn records(mut bytes: Bytes) -> Result<Vec<SeenRecord>, String> {
             return Err(format!("a batch of {length} bytes among {} is cut", bytes.len()));
         };
         let mut batch = bytes.split_to(size);
-        let (mut head, mut times) = (batch.slice(..61), batch.slice(35..43));
-        let (base, last_delta) = (head.get_i64(), batch.slice(23..27).get_i32());
+        let mut head = batch.slice(..61);
+        let mut times = batch.slice(35..43);
+        let base = head.get_i64();
+        let last_delta = batch.slice(23..27).get_i32();
         let max_timestamp = times.get_i64();
         let set = RecordBatchDecoder::decode(&mut batch).map_err(|error| format!("batch at {base}: {error}"))?;
         let expected = base..=base + i64::from(last_delta);

@@ -84,7 +84,8 @@ type Objects = Vec<(Path, Bytes)>;
 
 impl SimulatedStore {
     pub fn new(seed: u64) -> SimulatedStore {
-        let (rng, mood) = (ChaCha12Rng::seed_from_u64(seed), StoreMood::Sound);
+        let rng = ChaCha12Rng::seed_from_u64(seed);
+        let mood = StoreMood::Sound;
         let (objects, under_way, unanswered) = Default::default();
         SimulatedStore(Arc::new(Mutex::new(StoreState {
             rng,
@@ -150,7 +151,8 @@ impl SimulatedStore {
 impl StoreState {
     /// Draws the fate of a request.
     fn accept(&mut self, operation: Operation, sender: StoreAnswer) {
-        let (soon, late) = (self.rng.random_range(0..40), self.rng.random_range(500..LATE_MS_MAX));
+        let soon = self.rng.random_range(0..40);
+        let late = self.rng.random_range(500..LATE_MS_MAX);
         let is_pack = matches!(&operation, Operation::Put { path, .. } if path.to_string().contains("/packs/"));
         let (effect_ms, failure_ms) = match (self.mood, self.rng.random_range(0..6)) {
             (StoreMood::Silent, _) => return self.unanswered.push(sender),
@@ -264,7 +266,8 @@ impl ObjectStore for SimulatedStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, folder) = (self.clone(), prefix.cloned().unwrap_or_default());
+        let store = self.clone();
+        let folder = prefix.cloned().unwrap_or_default();
         let listed = stream::once(async move { store.request(Operation::List(folder)).await });
         listed.map_ok(|found| stream::iter(found.into_iter().map(meta).map(Ok))).try_flatten().boxed()
     }
@@ -275,7 +278,8 @@ impl ObjectStore for SimulatedStore {
         let depth = folder.parts().count() + 1;
         let (here, below): (Objects, Objects) = found.into_iter().partition(|(path, _)| path.parts().count() == depth);
         let folders: BTreeSet<Path> = below.iter().map(|(path, _)| path.parts().take(depth).collect()).collect();
-        let (common_prefixes, objects) = (folders.into_iter().collect(), here.into_iter().map(meta).collect());
+        let common_prefixes = folders.into_iter().collect();
+        let objects = here.into_iter().map(meta).collect();
         Ok(ListResult { common_prefixes, objects, extensions: Default::default() })
     }
 

@@ -47,7 +47,8 @@ const NAMES: usize = 100_000;
 )]
 fn beside<T>(broker: &Broker, what: &str, absurd: impl FnOnce(&mut Client) -> T) -> T {
     let mut witness = Honest::new(broker, &format!("witness-{}", what.replace([' ', ','], "-")));
-    let (over, rounds) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let over = AtomicBool::new(false);
+    let rounds = AtomicUsize::new(0);
     let mut client = broker.client();
     let peak = peak_from_now();
     thread::scope(|scope| {
@@ -73,7 +74,8 @@ fn beside<T>(broker: &Broker, what: &str, absurd: impl FnOnce(&mut Client) -> T)
         over.store(true, Ordering::SeqCst);
         let slowest = witness.join().expect("the witness is served");
         let swollen = swollen_since(peak);
-        let (taken, slowest) = (taken.as_millis(), slowest.as_millis());
+        let taken = taken.as_millis();
+        let slowest = slowest.as_millis();
         println!("{what}: {taken} ms; witness at most {slowest} ms; {} MiB more", swollen >> 20);
         assert!(swollen < PEAK_BYTES_MAX, "{what}: {} MiB more", swollen >> 20);
         answer

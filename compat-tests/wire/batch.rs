@@ -176,7 +176,8 @@ fn compress(codec: i16, block: &[u8]) -> Vec<u8> {
 
 /// The batches in fetched records; every one must be whole.
 pub fn batches(records: &Bytes) -> Vec<Bytes> {
-    let (mut found, mut rest) = (Vec::new(), records.clone());
+    let mut found = Vec::new();
+    let mut rest = records.clone();
     while !rest.is_empty() {
         let length = i32::from_be_bytes(rest[8..12].try_into().expect("a batch header")) as usize;
         assert!(rest.len() >= 12 + length, "a batch was cut");

@@ -154,7 +154,8 @@ impl Broker {
 
     /// A function that stops the broker, for another thread.
     pub fn stopper(&mut self) -> impl FnOnce() + Send {
-        let (runtime, server) = (&self.runtime, self.server.take().expect("it runs"));
+        let runtime = &self.runtime;
+        let server = self.server.take().expect("it runs");
         move || runtime.block_on(server.stop())
     }
 

@@ -19,7 +19,8 @@ const TIMEOUT_MS: i32 = 5000;
 fn what_is_forwarded_to_a_controller_that_hosts_nothing_is_answered() {
     // The quorum is named by port before it listens; the port is free again once it is known.
     let port = TcpListener::bind("127.0.0.1:0").and_then(|held| held.local_addr()).expect("a free port").port();
-    let (listener, voters) = (format!("CONTROLLER://127.0.0.1:{port}"), format!("1@127.0.0.1:{port}"));
+    let listener = format!("CONTROLLER://127.0.0.1:{port}");
+    let voters = format!("1@127.0.0.1:{port}");
     let controller = Broker::with(&[
         ("process.roles", "controller"),
         ("node.id", "1"),
@@ -57,7 +58,8 @@ fn a_controller_takes_the_settings_of_any_node_and_a_broker_only_its_own() {
         let resource = AlterConfigsResource::default().with_resource_type(BROKER).with_resource_name(text(name));
         IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![set])])
     };
-    let (own, other) = (broker.node().to_string(), (broker.node() + 1).to_string());
+    let own = broker.node().to_string();
+    let other = (broker.node() + 1).to_string();
     for (mut client, name, code) in [
         (broker.client(), &own, code::NONE),
         (broker.client(), &other, code::INVALID_REQUEST),

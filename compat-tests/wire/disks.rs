@@ -135,7 +135,8 @@ fn a_disk_that_fails_takes_only_its_own_partitions_offline() {
         assert_eq!(produce(&mut client, &topic, partition), code::NONE);
     }
     let before = log_dirs(&mut client, &topic);
-    let (kept, lost) = (before[0].1.clone(), before[1].1.clone());
+    let kept = before[0].1.clone();
+    let lost = before[1].1.clone();
     assert_eq!((kept.len(), lost.len()), (3, 3), "the emptier directory gets the next partition");
 
     second.break_with("input/output error");
@@ -169,7 +170,8 @@ fn a_cordoned_directory_gets_no_new_partitions() {
 
 /// Makes the records of a directory impossible to open; returns how to undo that.
 fn damage(directory: &Path) -> impl FnOnce() {
-    let (records, aside) = (directory.join("records"), directory.join("records.aside"));
+    let records = directory.join("records");
+    let aside = directory.join("records.aside");
     fs::rename(&records, &aside).expect("the broker is stopped");
     fs::write(&records, "no directory").expect("a file");
     move || {
@@ -232,7 +234,8 @@ fn a_damaged_directory_does_not_stop_a_start_and_comes_back_whole() {
         let repair = damage(&damaged);
         let broker = filled.start();
         let mut client = broker.client();
-        let (lost, kept) = (&filled.before[1 - index].1, &filled.before[index].1);
+        let lost = &filled.before[1 - index].1;
+        let kept = &filled.before[index].1;
         for &partition in lost {
             assert_eq!(produce(&mut client, &filled.topic, partition), code::KAFKA_STORAGE_ERROR, "never begun anew");
             assert_eq!(client.fetch(&filled.topic, partition, 0).error_code, code::KAFKA_STORAGE_ERROR);
@@ -255,7 +258,8 @@ fn a_damaged_directory_does_not_stop_a_start_and_comes_back_whole() {
 fn the_only_copy_is_waited_for_if_its_disk_is_not_there() {
     let filled = Filled::new();
     // As if it were not mounted: the directory is there, and empty.
-    let (second, aside) = (filled.path("b"), filled.path("aside"));
+    let second = filled.path("b");
+    let aside = filled.path("aside");
     fs::rename(&second, &aside).expect("the broker is stopped");
     // It starts only if it is told that the disk is gone.
     let broker = Broker::over(&log_dirs_below(&filled.root), &[("ottla.unclean.start.enable", "true")]);

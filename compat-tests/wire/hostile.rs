@@ -202,7 +202,8 @@ fn round(broker: &Broker, honest: &mut Honest, first: usize, count: usize) {
     thread::scope(|scope| {
         let lying: Vec<_> = (0..ATTACKERS)
             .map(|place| {
-                let (shapes, address) = (&shapes, broker.address());
+                let shapes = &shapes;
+                let address = broker.address();
                 scope.spawn(move || {
                     let mut generator = Generator::new((first + place) as u64);
                     let mut attacker = Attacker::new(address);
@@ -231,16 +232,19 @@ fn lies_hurt_nobody() {
     let broker = Broker::alone(&[("auto.create.topics.enable", "false"), ("node.id", "4711")]);
     let panics = count_panics();
     broker.client().coordinator("group");
-    let (mut busy, mut bystander) = (Honest::new(&broker, "busy"), Honest::new(&broker, "bystander"));
+    let mut busy = Honest::new(&broker, "busy");
+    let mut bystander = Honest::new(&broker, "bystander");
     let frames = frames();
-    let (mut resident, mut peak) = (0, 0);
+    let mut resident = 0;
+    let mut peak = 0;
     for first in (0..frames).step_by(ROUND) {
         round(&broker, &mut busy, first, ROUND.min(frames - first));
         bystander.work();
         broker.client().call(9, &metadata(9, &["busy"]));
         assert_eq!(panics.load(Ordering::Relaxed), 0, "a task of the broker panicked");
         if first == 0 {
-            (resident, peak) = (memory("VmRSS"), peak_from_now());
+            resident = memory("VmRSS");
+            peak = peak_from_now();
         }
     }
     let grown = memory("VmRSS").saturating_sub(resident);

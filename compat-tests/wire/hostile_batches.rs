@@ -64,7 +64,8 @@ fn spoiled(generator: &mut Generator, number: usize) -> Vec<u8> {
 
 /// Reads the whole log and checks that one batch follows the other; returns the number of batches.
 fn check_log(client: &mut Client, topic: &Topic, end: i64) -> usize {
-    let (mut next, mut found) = (0, 0);
+    let mut next = 0;
+    let mut found = 0;
     while next < end {
         let part = client.fetch(topic, 0, next);
         assert_eq!((part.error_code, part.high_watermark), (code::NONE, end));
@@ -87,7 +88,9 @@ fn spoiled_batches_are_refused_or_stored_whole() {
     let mut client = broker.client();
     let topic = client.topic("t", 1, &[("message.timestamp.after.max.ms", "9223372036854775807")]);
     let mut generator = Generator::new(17);
-    let (mut end, mut stored, mut refused) = (0, 0, 0);
+    let mut end = 0;
+    let mut stored = 0;
+    let mut refused = 0;
     for number in 0..SPOILED {
         let batch: Bytes = spoiled(&mut generator, number).into();
         let answer = client.produce(&topic, 0, batch.clone());
@@ -109,7 +112,8 @@ fn spoiled_batches_are_refused_or_stored_whole() {
 
 /// A batch of one record of zeros, far larger unpacked than packed.
 fn bomb(codec: i16) -> Bytes {
-    let (mut front, zeros) = (vec![0, 0, 0, 1], vec![0; 1 << 20]);
+    let mut front = vec![0, 0, 0, 1];
+    let zeros = vec![0; 1 << 20];
     put_varint(&mut front, BOMB_BYTES as u64);
     let mut block = Vec::new();
     put_varint(&mut block, (front.len() + BOMB_BYTES + 1) as u64);

@@ -56,8 +56,8 @@ impl Brokers {
     pub fn start(count: usize) -> Brokers {
         // The quorum is named by port before it listens; the port is free again once it is known.
         let port = TcpListener::bind("127.0.0.1:0").and_then(|held| held.local_addr()).expect("a free port").port();
-        let (listeners, voters) =
-            (format!("{},CONTROLLER://127.0.0.1:{port}", SETTINGS[0].1), format!("1@127.0.0.1:{port}"));
+        let listeners = format!("{},CONTROLLER://127.0.0.1:{port}", SETTINGS[0].1);
+        let voters = format!("1@127.0.0.1:{port}");
         let shared = [&SETTINGS[..], &[("controller.quorum.voters", &voters)]].concat();
         let first = [("node.id", "1"), ("process.roles", "broker,controller"), ("listeners", &listeners)];
         let mut brokers = Brokers(vec![Broker::with(&[&shared[..], &first].concat())]);
@@ -144,12 +144,14 @@ fn acls_hold_on_every_broker() {
     brokers.allow("writer", WRITE);
     brokers.allow("reader", READ);
     let [writer, reader, nobody] = ["writer", "reader", "nobody"].map(|user| brokers.client(user));
-    let (elsewhere, on_second) = (brokers.client_at(0, "writer", "192.0.2.8"), brokers.client_at(1, "writer", HOST));
+    let elsewhere = brokers.client_at(0, "writer", "192.0.2.8");
+    let on_second = brokers.client_at(1, "writer", HOST);
     let denied = ErrorCode::TopicAuthorizationFailed;
     brokers.run(async {
         let mut producer = IdempotentProducer::new(writer.clone());
         for partition in 0..3 {
-            let (batch, leader) = (Batch::of(&["a", "b"]).bytes(), BrokerId(partition + 1));
+            let batch = Batch::of(&["a", "b"]).bytes();
+            let leader = BrokerId(partition + 1);
             assert_eq!(producer.send("t", partition, &batch).await, Ok(0));
             assert_eq!(values(&reader, partition).await.unwrap(), ["a", "b"]);
             assert_eq!(values(&writer, partition).await.unwrap_err().code(), denied);
@@ -186,7 +188,8 @@ fn a_user_above_its_quota_waits_and_others_do_not() {
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
         assert_eq!(admin.send(Destination::Any, 1, &request).await.unwrap().entries[0].error_code, 0);
         for partition in 0..2 {
-            let (fast, to) = (brokers.client("fast"), Destination::Leader("t", partition));
+            let fast = brokers.client("fast");
+            let to = Destination::Leader("t", partition);
             // More than a minute of its rate. The leader may not have the quota yet.
             let large = produce_request("t", partition, Batch::sized(80_000).bytes(), Duration::from_secs(30));
             while fast.send(to, 9, &large).await.unwrap().throttle_time_ms == 0 {}
@@ -211,8 +214,10 @@ fn a_user_above_its_quota_waits_and_others_do_not() {
 fn a_leader_that_stops_costs_no_record_and_adds_none() {
     let mut brokers = Brokers::start(3);
     brokers.create(&[&[3, 2]]);
-    let (client, mut leader) = (brokers.client("admin"), brokers.0.pop().unwrap());
-    let (mut producer, mut sent) = (IdempotentProducer::new(client.clone()), Vec::new());
+    let client = brokers.client("admin");
+    let mut leader = brokers.0.pop().unwrap();
+    let mut producer = IdempotentProducer::new(client.clone());
+    let mut sent = Vec::new();
     let mut send = || {
         sent.push(sent.len().to_string());
         let batch = Batch::of(&[sent.last().unwrap()]).bytes();
@@ -247,7 +252,8 @@ fn a_client_that_is_kept_does_not_keep_its_broker_from_starting_again() {
 #[test]
 fn envelopes_are_taken_only_from_brokers() {
     let brokers = Brokers::start(1);
-    let (broker, sender) = (&brokers.0[0], Some("ottla-envelope"));
+    let broker = &brokers.0[0];
+    let sender = Some("ottla-envelope");
     let mut admin = log_in(broker.client(), "admin").called(sender);
     let holding = |frame: Vec<u8>| {
         EnvelopeRequest::default()

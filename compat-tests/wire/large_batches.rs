@@ -47,7 +47,8 @@ fn first_batch(client: &mut Client, topic: &Topic) -> (u8, u8) {
 #[test]
 fn the_limit_follows_the_topic() {
     let broker = Broker::start();
-    let (mut client, batch) = (broker.client(), large(ZSTD, now_ms()));
+    let mut client = broker.client();
+    let batch = large(ZSTD, now_ms());
     let own = "ottla.max.decompressed.batch.bytes";
     for (name, settings, expected) in [
         ("usual", &[][..], code::MESSAGE_TOO_LARGE),
@@ -64,8 +65,10 @@ fn the_limit_follows_the_topic() {
 #[test]
 fn no_reader_holds_such_a_batch() {
     let broker = Broker::alone(&[("log.cleaner.backoff.ms", "5"), ("message.max.bytes", "8000000")]);
-    let (mut client, at_ms) = (broker.client(), now_ms() - 100_000);
-    let (zstd, snappy) = (large(ZSTD, at_ms), large(SNAPPY, at_ms));
+    let mut client = broker.client();
+    let at_ms = now_ms() - 100_000;
+    let zstd = large(ZSTD, at_ms);
+    let snappy = large(SNAPPY, at_ms);
     let compacted = [("cleanup.policy", "compact"), ("segment.ms", "1000"), ("min.cleanable.dirty.ratio", "0")];
     let compacted = client.topic("compacted", 1, &compacted);
     let recompressed = client.topic("recompressed", 1, &[("compression.type", "zstd")]);

@@ -45,7 +45,9 @@ fn large_frames_below_the_limit_are_taken() {
 #[test]
 fn silent_connections_are_closed_and_waiting_ones_are_not() {
     let broker = Broker::with(&[("connections.max.idle.ms", "400")]);
-    let (silent, mut stuck, mut poll) = (broker.client(), broker.client(), broker.client());
+    let silent = broker.client();
+    let mut stuck = broker.client();
+    let mut poll = broker.client();
     stuck.write(&[0, 0, 0, 40, 0, 3]).expect("the broker reads");
     let topic = poll.topic("t", 1, &[]);
     // Waits longer than a connection may be idle, for something that does not come.
@@ -71,7 +73,8 @@ fn served(address: SocketAddr) -> Client {
 #[test]
 fn one_address_has_only_so_many_connections() {
     let broker = Broker::with(&[("max.connections.per.ip", "2")]);
-    let (mut first, mut second) = (broker.client(), broker.client());
+    let mut first = broker.client();
+    let mut second = broker.client();
     for client in [&mut first, &mut second] {
         client.call(1, &metadata(1, &[]));
     }
@@ -147,7 +150,8 @@ fn above_the_limit_of_all_connections_new_ones_wait() {
 #[test]
 fn a_slow_sender_disturbs_nobody_and_is_answered_in_the_end() {
     let broker = Broker::start();
-    let (mut slow, mut other) = (broker.client(), broker.client());
+    let mut slow = broker.client();
+    let mut other = broker.client();
     let topic = other.topic("t", 1, &[]);
     let batch = Batch::of(&["byte by byte"]).bytes();
     let frame = slow.enqueue(9, &asks::produce(9, &topic, -1, &[(0, Some(batch))]));
@@ -211,7 +215,8 @@ fn a_client_that_never_reads_is_not_served_for_ever() {
 /// Writes one frame whole or not at all; false if there is no room for it.
 fn write_some(stream: &TcpStream, frame: &[u8]) -> bool {
     use std::io::Write;
-    let (mut stream, mut rest) = (stream, frame);
+    let mut stream = stream;
+    let mut rest = frame;
     while !rest.is_empty() {
         match stream.write(rest) {
             Ok(count) => rest = &rest[count..],

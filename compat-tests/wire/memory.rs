@@ -12,7 +12,8 @@ const MIB: usize = 1 << 20;
 /// A broker with the least memory, and a partition with `count` batches of `batch_bytes`.
 fn filled(count: usize, batch_bytes: usize) -> (Broker, Topic) {
     let broker = Broker::with(&[("ottla.memory.bytes", "134217728"), ("message.max.bytes", "20000000")]);
-    let (mut client, batch) = (broker.client(), Batch::sized(batch_bytes).bytes());
+    let mut client = broker.client();
+    let batch = Batch::sized(batch_bytes).bytes();
     let topic = client.topic("filled", 1, &[]);
     for _ in 0..count {
         client.append(&topic, 0, batch.clone());
@@ -31,12 +32,15 @@ fn batches_received(client: &mut Client) -> usize {
 /// Lets all consumers fetch at once until each has `count` batches. Returns the most batches in one answer.
 fn consume(broker: &Broker, topic: &Topic, consumers: usize, count: usize) -> usize {
     let consume = || {
-        let (mut client, mut offset, mut most) = (broker.client(), 0, 0);
+        let mut client = broker.client();
+        let mut offset = 0;
+        let mut most = 0;
         while offset < count {
             client.send(FETCH, &from(topic, offset));
             let received = batches_received(&mut client);
             assert!(received > 0, "no progress at offset {offset}");
-            (offset, most) = (offset + received, most.max(received));
+            offset += received;
+            most = most.max(received);
         }
         most
     };
@@ -56,7 +60,8 @@ fn many_consumers_get_responses_that_together_exceed_the_memory() {
 #[test]
 fn a_response_of_a_session_has_every_partition_that_fits() {
     let (broker, _) = filled(0, 0);
-    let (mut client, batch) = (broker.client(), Batch::sized(MIB).bytes());
+    let mut client = broker.client();
+    let batch = Batch::sized(MIB).bytes();
     let topic = client.topic("several", 4, &[]);
     for partition in [0, 0, 1, 1, 2, 2, 3, 3] {
         client.append(&topic, partition, batch.clone());
@@ -88,7 +93,9 @@ fn a_fetch_does_not_wait_for_bytes_that_the_partition_has() {
 fn with_the_memory_used_up_lagging_and_polling_consumers_get_their_records() {
     let (broker, topic) = filled(3, 100_000);
     let pool = &broker.services().env.memory().consumers;
-    let (mut polling, mut lagging, mut producer) = (broker.client(), broker.client(), broker.client());
+    let mut polling = broker.client();
+    let mut lagging = broker.client();
+    let mut producer = broker.client();
     polling.send(FETCH, &from(&topic, 3).with_max_wait_ms(i32::MAX));
     let _all = broker.block_on(pool.reserve(64 * MIB, 0, 0));
     lagging.send(FETCH, &from(&topic, 0));

@@ -45,7 +45,8 @@ fn home(client: &mut Client, topic: &Topic) -> String {
 
 /// The base offsets of everything that can be read.
 fn offsets(client: &mut Client, topic: &Topic, from: i64) -> Vec<i64> {
-    let (mut found, mut at) = (Vec::new(), from);
+    let mut found = Vec::new();
+    let mut at = from;
     loop {
         let answer = client.fetch(topic, 0, at);
         assert_eq!(answer.error_code, code::NONE);

@@ -59,7 +59,8 @@ fn fifty_requests_at_once_are_answered_in_order_around_a_long_poll() {
     let broker = Broker::start();
     let mut other = broker.client();
     other.coordinator("group");
-    let (busy, quiet) = (other.topic("busy", 1, &[]), other.topic("quiet", 1, &[]));
+    let busy = other.topic("busy", 1, &[]);
+    let quiet = other.topic("quiet", 1, &[]);
     let mut client = broker.client();
     let mut burst = Vec::new();
     for place in 0..50 {

@@ -229,7 +229,8 @@ fn one_request_may_have_batches_of_two_idempotent_producers() {
     let mut client = broker.client();
     let topic = client.topic("t", 2, &[]);
     let of = |id: i64| Some(Batch::of(&["x"]).from(id, 0, 0).bytes());
-    let (first, second) = (client.producer_id(), client.producer_id());
+    let first = client.producer_id();
+    let second = client.producer_id();
     let request = asks::produce(9, &topic, -1, &[(0, of(first)), (1, of(second))]);
     let response = client.call(9, &request);
     assert!(response.responses[0].partition_responses.iter().all(|answer| answer.error_code == code::NONE));

@@ -135,7 +135,8 @@ fn batches_behind_a_temporarily_rejected_one_get_its_error() {
     let broker = Broker::start();
     let mut client = broker.client();
     let id = client.producer_id();
-    let (topic, other) = (Topic::unknown(), client.topic("other", 1, &[]));
+    let topic = Topic::unknown();
+    let other = client.topic("other", 1, &[]);
     // An empty log would accept only the first sequence number.
     assert_eq!(client.produce(&other, 0, Batch::of(&["x"]).bytes()).error_code, code::NONE);
     let mut producer = Producer { client, topic, id, epoch: 0 };

@@ -43,7 +43,8 @@ fn assert_muted(muted: &mut Client, other: &mut Client, why: &str) {
 #[test]
 fn a_producer_above_its_rate_waits_and_others_do_not() {
     let broker = Broker::start();
-    let (mut admin, mut other) = (broker.client(), broker.client());
+    let mut admin = broker.client();
+    let mut other = broker.client();
     let topic = admin.topic("t", 1, &[]);
     alter_quotas(&mut admin, &[("client-id", Some("fast"))], &[("producer_byte_rate", Some(RATE))]);
     let mut fast = broker.client().called(Some("fast"));

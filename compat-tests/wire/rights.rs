@@ -102,7 +102,8 @@ fn show_struct(shape: &Struct, body: &mut Cursor<'_>) -> String {
     let mut shown: Vec<String> = shape.fields.iter().map(|field| show(field.name, &field.kind, body)).collect();
     if shape.tagged.is_some() {
         for _ in 0..body.unsigned_varint().unwrap() {
-            let (_tag, size) = (body.unsigned_varint().unwrap(), body.unsigned_varint().unwrap());
+            let _tag = body.unsigned_varint().unwrap();
+            let size = body.unsigned_varint().unwrap();
             body.take(size as usize).unwrap();
         }
     }
@@ -480,7 +481,8 @@ fn an_empty_topic_name_is_denied_and_a_zero_topic_id_is_unknown() {
 fn a_zero_topic_id_is_unknown_to_the_offset_apis() {
     let (broker, mut admin) = broker_with_rights(&[(GROUP, "g", READ)]);
     admin.coordinator("g");
-    let (mut client, mut zero_id) = (log_in(broker.client(), "able"), bridge::Aside::new());
+    let mut client = log_in(broker.client(), "able");
+    let mut zero_id = bridge::Aside::new();
     bridge::carry_id(&mut zero_id, bridge::TOPIC_ID, Default::default());
     let topic = OffsetCommitRequestTopic::default().with_partitions(vec![Default::default()]);
     let topics = vec![topic.with_unknown_tagged_fields(zero_id.clone())];
@@ -495,7 +497,8 @@ fn a_zero_topic_id_is_unknown_to_the_offset_apis() {
 #[test]
 fn the_permission_to_delete_on_the_cluster_covers_every_topic() {
     let (broker, mut admin) = broker_with_rights(&[(CLUSTER, OF_CLUSTER, DELETE)]);
-    let (by_name, by_id) = (admin.topic("by-name", 1, &[]), admin.topic("by-id", 1, &[]));
+    let by_name = admin.topic("by-name", 1, &[]);
+    let by_id = admin.topic("by-id", 1, &[]);
     let named = |name| DeleteTopicState::default().with_name(Some(name));
     let with_id = DeleteTopicState::default().with_name(None).with_topic_id(by_id.id);
     for (topic, expected) in [

@@ -29,11 +29,13 @@ struct Session<'a> {
 
 impl Session<'_> {
     fn open(&mut self, wanted: &[(i32, i64)]) -> FetchResponse {
-        (self.id, self.epoch) = (0, INITIAL);
+        self.id = 0;
+        self.epoch = INITIAL;
         let response = self.ask(wanted, &[]);
         assert_eq!(response.error_code, code::NONE);
         assert_ne!(response.session_id, 0, "a session was made");
-        (self.id, self.epoch) = (response.session_id, 1);
+        self.id = response.session_id;
+        self.epoch = 1;
         response
     }
 
@@ -69,7 +71,8 @@ fn told(response: &FetchResponse) -> Vec<i32> {
 /// Runs `check` with a session of its own, in every version.
 fn in_every_version(check: fn(Session<'_>, &mut Client)) {
     let broker = Broker::start();
-    let (mut client, mut writer) = (broker.client(), broker.client());
+    let mut client = broker.client();
+    let mut writer = broker.client();
     for version in SESSIONS..=18 {
         let topic = writer.topic(&format!("t{version}"), 3, &[]);
         check(Session { client: &mut client, topic: &topic, version, id: 0, epoch: INITIAL }, &mut writer);
@@ -131,12 +134,14 @@ fn unknown_sessions_and_wrong_epochs_are_refused() {
             (id, 2, code::INVALID_FETCH_SESSION_EPOCH),
             (id, i32::MAX, code::INVALID_FETCH_SESSION_EPOCH),
         ] {
-            (session.id, session.epoch) = (id, epoch);
+            session.id = id;
+            session.epoch = epoch;
             let refused = session.ask(&[], &[]);
             assert_eq!((refused.error_code, refused.session_id), (expected, 0), "session {id} epoch {epoch}");
             assert!(refused.responses.is_empty());
         }
-        (session.id, session.epoch) = (id, 1);
+        session.id = id;
+        session.epoch = 1;
         session.next(&[], &[]);
         session.epoch = 1;
         assert_eq!(session.ask(&[], &[]).error_code, code::INVALID_FETCH_SESSION_EPOCH, "the same request again");
@@ -162,7 +167,8 @@ fn sessions_end_when_they_are_closed_replaced_or_empty() {
         let next = session.ask(&[(1, 0)], &[]);
         assert_ne!(next.session_id, 0);
         assert_eq!(told(&next), [1]);
-        (session.id, session.epoch) = (replaced, 1);
+        session.id = replaced;
+        session.epoch = 1;
         if next.session_id != replaced {
             assert_eq!(session.ask(&[], &[]).error_code, code::FETCH_SESSION_ID_NOT_FOUND);
         }
@@ -178,7 +184,8 @@ fn sessions_end_when_they_are_closed_replaced_or_empty() {
 #[test]
 fn a_session_names_its_topics_in_one_way() {
     let broker = Broker::start();
-    let (mut client, mut writer) = (broker.client(), broker.client());
+    let mut client = broker.client();
+    let mut writer = broker.client();
     let topic = writer.topic("t", 1, &[]);
     for (version, other) in [(12, 13), (13, 12), (7, 18), (18, 7)] {
         let mut session = Session { client: &mut client, topic: &topic, version, id: 0, epoch: INITIAL };
@@ -225,7 +232,8 @@ fn visits(broker: &Broker) -> Vec<u64> {
 #[test]
 fn idle_partitions_are_not_visited() {
     let broker = Broker::start();
-    let (mut client, mut writer) = (broker.client(), broker.client());
+    let mut client = broker.client();
+    let mut writer = broker.client();
     let topic = writer.topic("t", 200, &[]);
     let mut session = Session { client: &mut client, topic: &topic, version: 18, id: 0, epoch: INITIAL };
     session.open(&(0..200).map(|partition| (partition, 0)).collect::<Vec<_>>());
@@ -244,7 +252,8 @@ fn idle_partitions_are_not_visited() {
 #[test]
 fn a_session_that_waits_learns_of_a_partition_that_was_idle() {
     let broker = Broker::start();
-    let (mut client, mut writer) = (broker.client(), broker.client());
+    let mut client = broker.client();
+    let mut writer = broker.client();
     let topic = writer.topic("t", 3, &[]);
     let mut session = Session { client: &mut client, topic: &topic, version: 18, id: 0, epoch: INITIAL };
     session.open(&[(0, 0), (1, 0), (2, 0)]);

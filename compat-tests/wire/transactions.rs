@@ -64,8 +64,10 @@ impl TransactionalProducer {
             let begun = client.call(4, &init);
             match begun.error_code {
                 code::NONE => {
-                    let (id, epoch) = (begun.producer_id.0, begun.producer_epoch);
-                    let (name, sequences) = (name.to_owned(), [0; 2]);
+                    let id = begun.producer_id.0;
+                    let epoch = begun.producer_epoch;
+                    let name = name.to_owned();
+                    let sequences = [0; 2];
                     return TransactionalProducer { client, name, id, epoch, protocol, sequences };
                 }
                 code::COORDINATOR_LOAD_IN_PROGRESS | code::NOT_COORDINATOR | code::CONCURRENT_TRANSACTIONS => {}
@@ -120,7 +122,8 @@ impl TransactionalProducer {
             .with_committed(committed);
         let answer = self.client.call(self.protocol.end, &request);
         if answer.error_code == code::NONE && self.protocol.end >= 5 {
-            (self.id, self.epoch) = (answer.producer_id.0, answer.producer_epoch);
+            self.id = answer.producer_id.0;
+            self.epoch = answer.producer_epoch;
             self.sequences = [0; 2];
         }
         answer.error_code

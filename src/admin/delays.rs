@@ -40,7 +40,8 @@ impl Inquiry for DelaySourcesInquiry {
 
 /// The sources of `target` among `routes`, which are delay topics with their targets. The direct ones come first.
 pub fn sources_among(mut routes: Vec<(String, String)>, target: &str) -> Vec<String> {
-    let (mut reached, mut next) = (vec![target.to_owned()], 0);
+    let mut reached = vec![target.to_owned()];
+    let mut next = 0;
     while let Some(topic) = reached.get(next).cloned() {
         reached.extend(routes.extract_if(.., |(_, to)| *to == topic).map(|(from, _)| from));
         next += 1;

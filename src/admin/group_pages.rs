@@ -216,7 +216,8 @@ mod tests {
     fn the_pages_of_three_coordinators_add_up_to_the_sorted_list() {
         let all: Vec<_> = (0..72).map(group).collect();
         for (filter, matching) in [("", 72), ("g00 REBALANCING", 36)] {
-            let (filter, sort) = (filter.into(), GroupSort::Members);
+            let filter = filter.into();
+            let sort = GroupSort::Members;
             let mut inquiry = GroupPageInquiry { filter, sort, is_descending: true, limit: 20, ..Default::default() };
             let mut listed = Vec::new();
             loop {

@@ -127,7 +127,8 @@ async fn check_stores(ctx: &Context, image: &ClusterImage, asked: &SettingAltera
     let current = DynamicScope::Broker.usable(&image.settings.of(ResourceKind::Broker, &asked.name));
     let of_cluster = image.settings.of(ResourceKind::Broker, "");
     let next = services.config.load().with_dynamic(&of_cluster, &asked.alteration.applied(&current));
-    let (security, now_ms) = (services.logins.settings.clone(), services.env.wall_ms());
+    let security = services.logins.settings.clone();
+    let now_ms = services.env.wall_ms();
     let check = move || security.check_renewal(&next, &|path: &str| std::fs::read(path), now_ms);
     services.env.blocking(check).await.map_err(|why| invalid(&why))
 }

@@ -127,7 +127,8 @@ impl LoggingIn<'_> {
     fn answer_and_close(&self, why: &str, response: Option<Response>) -> DispatchOutcome {
         self.refuse(why);
         let delay_ms = self.services.config.load().broker().connection_failed_authentication_delay_ms;
-        let (env, delay) = (self.env().clone(), Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0)));
+        let env = self.env().clone();
+        let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         DispatchOutcome::Last(Box::pin(async move {
             env.sleep(delay).await;
             response
@@ -143,7 +144,8 @@ impl LoggingIn<'_> {
                 Err(api_versions::answer_unknown_version(correlation_id))
             }
             Ok(Admitted::Call { request, body, .. }) => {
-                let (services, connection) = (Arc::clone(self.services), Arc::clone(self.connection));
+                let services = Arc::clone(self.services);
+                let connection = Arc::clone(self.connection);
                 let received = services.env.now();
                 Ok((Context::new(services, connection, request, frame.len(), received), body))
             }
@@ -177,7 +179,8 @@ impl LoggingIn<'_> {
             names.insert(acceptor.position.min(names.len()), text(GSSAPI));
         }
         let answer = SaslHandshakeResponse::default().with_mechanisms(names);
-        let (to, wanted) = (ResponseTo::from(&ctx.request), request.mechanism.as_str());
+        let to = ResponseTo::from(&ctx.request);
+        let wanted = request.mechanism.as_str();
         let (mechanism, session_max, exchange) =
             match (self.offered.iter().find(|it| it.mechanism.name() == wanted), kerberos) {
                 (Some(chosen), _) => (chosen.mechanism.name(), chosen.session_max, self.base_exchange(chosen)),
@@ -228,7 +231,8 @@ impl LoggingIn<'_> {
 
     /// Takes a token of the client.
     async fn exchange(&self, frame: Bytes, mut login: Box<LoginExchange>) -> DispatchOutcome {
-        let (mechanism, renews) = (login.mechanism, login.renews.take());
+        let mechanism = login.mechanism;
+        let renews = login.renews.take();
         if renews.as_ref().is_some_and(|earlier| earlier.mechanism != mechanism) {
             return self.refuse("the client changed its SASL mechanism during re-authentication");
         }

@@ -64,7 +64,8 @@ pub(crate) fn open(ctx: &Context, envelope: &EnvelopeRequest) -> Result<Arc<Conn
     };
     let client = envelope.request_principal.as_ref().and(forward::enveloped_client(&ctx.connection, envelope));
     let mut client = client.ok_or_else(malformed)?;
-    (client.is_in_process, client.registered) = (true, Arc::clone(ctx.connection.enveloped.get_or_init(Arc::default)));
+    client.is_in_process = true;
+    client.registered = Arc::clone(ctx.connection.enveloped.get_or_init(Arc::default));
     Ok(Arc::new(client))
 }
 
@@ -79,7 +80,8 @@ pub(crate) fn seal(response: Option<Response>) -> EnvelopeResponse {
 /// Logs why the envelope of `ctx` is refused, at most once a minute, and returns its response.
 pub(crate) fn refuse(ctx: &Context, error: &ApiError) -> EnvelopeResponse {
     if let Some(left_out) = ctx.services.logins.refused_nodes.admit(ctx.services.env.now()) {
-        let (principal, peer) = (ctx.principal.to_string(), ctx.connection.peer);
+        let principal = ctx.principal.to_string();
+        let peer = ctx.connection.peer;
         tracing::warn!(?principal, %peer, left_out, "rejected a request forwarded by another broker: \
             {}", error.message);
     }

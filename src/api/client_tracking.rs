@@ -34,7 +34,8 @@ impl Context {
 
     /// Counts this request for its client.
     pub(crate) fn note_request(&self) {
-        let (api_key, slot) = (self.request.api_key, &self.connection.registered);
+        let api_key = self.request.api_key;
+        let slot = &self.connection.registered;
         if api_key != table::API_VERSIONS
             && let Some(client) = slot.get_or_init(|| self.register())
         {
@@ -71,7 +72,8 @@ impl Context {
 
     #[cold]
     fn register(&self) -> Option<RegisteredClient> {
-        let (connection, services) = (&self.connection, &self.services);
+        let connection = &self.connection;
+        let services = &self.services;
         if connection.controller || self.principal.is_service() || self.is_of_broker() {
             return None;
         }

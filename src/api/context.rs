@@ -209,9 +209,11 @@ impl Services {
 
     /// True if the client of a connection may act as a node of the cluster.
     pub fn may_act_as_node(&self, connection: &Connection) -> bool {
-        let (principal, host) = (connection.principal(), connection.peer.ip().to_canonical());
+        let principal = connection.principal();
+        let host = connection.peer.ip().to_canonical();
         let requester = Requester { principal, host, request: "Quorum" };
-        let (operation, resource_type) = (Operation::ClusterAction, ResourceType::Cluster);
+        let operation = Operation::ClusterAction;
+        let resource_type = ResourceType::Cluster;
         let question = Question { operation, resource_type, name: CLUSTER_NAME, is_explicit: true };
         self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&requester, question))
     }
@@ -262,7 +264,10 @@ impl Context {
         request_bytes: usize,
         received: Instant,
     ) -> Context {
-        let (principal, spent, not_controller, fault) = (connection.principal(), None, None, None);
+        let principal = connection.principal();
+        let spent = None;
+        let not_controller = None;
+        let fault = None;
         Context { services, request, connection, principal, received, request_bytes, spent, not_controller, fault }
     }
 

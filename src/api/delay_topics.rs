@@ -88,7 +88,8 @@ pub(crate) async fn check_produced(
     batch: &Bytes,
 ) -> Result<(), AppendRefused> {
     partition.check_format(batch).await?;
-    let (config, image) = (services.config.load_full(), services.metadata.image());
+    let config = services.config.load_full();
+    let image = services.metadata.image();
     let settings = |name: String| (config.topic(&image.settings.of(ResourceKind::Topic, &name)), name);
     let targets = Vec::from_iter(delay_chain(&image, &delay.target).into_iter().map(settings));
     drop(image);

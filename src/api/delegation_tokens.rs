@@ -42,7 +42,8 @@ impl Context {
     fn token_with(&self, hmac: &[u8]) -> Result<String, ErrorCode> {
         self.authorize_token_request()?;
         self.check_tokens_enabled()?;
-        let (image, passwords) = (self.services.metadata.image(), &self.services.logins.token_passwords);
+        let image = self.services.metadata.image();
+        let passwords = &self.services.logins.token_passwords;
         let found = image.delegation_tokens.iter().find(|(id, _)| passwords.is_hmac(id, hmac));
         found.map(|(id, _)| id.to_owned()).ok_or(ErrorCode::DelegationTokenNotFound)
     }

@@ -159,7 +159,8 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
     let refused = match header::parse(&frame) {
         _ if !services.may_act_as_node(&connection) => {
             if let Some(left_out) = services.logins.refused_nodes.admit(services.env.now()) {
-                let (principal, peer) = (connection.principal().to_string(), connection.peer);
+                let principal = connection.principal().to_string();
+                let peer = connection.peer;
                 let why = "the sender is not in super.users and lacks CLUSTER_ACTION permission";
                 tracing::warn!(?principal, %peer, left_out, "rejected a metadata quorum request: {why}");
             }

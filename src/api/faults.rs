@@ -96,7 +96,8 @@ pub(crate) struct FaultTarget {
 impl FaultTarget {
     /// `None` if no fault waits for this request.
     pub(crate) fn of(faults: &Arc<RequestFaults>, node: BrokerId, request: &RequestHead) -> Option<FaultTarget> {
-        let (faults, client_id) = (Arc::clone(faults), Arc::clone(&request.client_id));
+        let faults = Arc::clone(faults);
+        let client_id = Arc::clone(&request.client_id);
         let target = FaultTarget { faults, api_key: request.api_key, node, client_id, error: OnceLock::new() };
         let is_awaited = target.faults.table.lock().1.iter().any(|injected| target.meets(&injected.fault));
         is_awaited.then_some(target)
@@ -122,7 +123,8 @@ impl FaultTarget {
 
     /// The same request with its error for all topics; `None` if it has met no error.
     pub(crate) fn refused_whole(&self) -> Option<Arc<FaultTarget>> {
-        let (faults, client_id) = (Arc::clone(&self.faults), Arc::clone(&self.client_id));
+        let faults = Arc::clone(&self.faults);
+        let client_id = Arc::clone(&self.client_id);
         let error = OnceLock::from((self.error.get()?.0, None));
         Some(Arc::new(FaultTarget { faults, client_id, error, ..*self }))
     }
@@ -168,7 +170,8 @@ mod tests {
     }
 
     fn request(faults: &Arc<RequestFaults>) -> FaultTarget {
-        let (faults, error) = (Arc::clone(faults), OnceLock::new());
+        let faults = Arc::clone(faults);
+        let error = OnceLock::new();
         FaultTarget { faults, api_key: 0, node: BrokerId(1), client_id: "app".into(), error }
     }
 

@@ -61,7 +61,8 @@ pub async fn may_retry(ctx: &Context) -> bool {
 
 /// Sends the request in `frame` to the active controller, until one takes it or its deadline has passed.
 pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
-    let (services, deadline) = (&ctx.services, deadline(ctx));
+    let services = &ctx.services;
+    let deadline = deadline(ctx);
     let request = envelope(frame, &ctx.principal, ctx.connection.peer.ip());
     loop {
         let left = deadline.saturating_duration_since(services.env.now());
@@ -125,8 +126,9 @@ enum EnvelopeContent {
 fn open(ctx: &Context, answer: EnvelopeResponse) -> EnvelopeContent {
     match (answer.error_code, answer.response_data) {
         (0, Some(data)) => {
-            let (api_key, version, correlation_id) =
-                (ctx.request.api_key, ctx.request.version, ctx.request.correlation_id);
+            let api_key = ctx.request.api_key;
+            let version = ctx.request.version;
+            let correlation_id = ctx.request.correlation_id;
             let response = Response::forwarded(data);
             let wait_ms = response.throttle_time(ResponseTo { api_key, version, correlation_id });
             if wait_ms > 0 {
@@ -144,7 +146,9 @@ fn open(ctx: &Context, answer: EnvelopeResponse) -> EnvelopeContent {
 /// its principal or address is malformed.
 pub fn client_connection(id: u64, through: &Connection, request: &EnvelopeRequest) -> Option<Arc<Connection>> {
     let mut connection = enveloped_client(through, request)?;
-    (connection.id, connection.controller, connection.forwarded) = (id, true, true);
+    connection.id = id;
+    connection.controller = true;
+    connection.forwarded = true;
     Some(Arc::new(connection))
 }
 

@@ -50,7 +50,9 @@ pub fn in_process_client(
     address: SocketAddr,
     client_id: &str,
 ) -> KafkaClient {
-    let (env, node, listener) = (&services.env, services.node, services.config.load().inter_broker_listener());
+    let env = &services.env;
+    let node = services.node;
+    let listener = services.config.load().inter_broker_listener();
     let mut connection = Connection::new(env.random_u64() | IN_PROCESS_ID, listener.as_str().into(), false, address);
     connection.is_in_process = true;
     connection.authenticated(principal);

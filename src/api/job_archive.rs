@@ -47,7 +47,8 @@ pub(crate) fn own_client(services: &Arc<Services>) -> KafkaClient {
 
 /// Archives jobs while this is the active broker with the lowest id, and loads those that its logs lack.
 pub async fn keep_job_archive(services: Arc<Services>) {
-    let (mut images, needs) = (services.metadata.watch(), ArchivedJobs::of(&services.partitions));
+    let mut images = services.metadata.watch();
+    let needs = ArchivedJobs::of(&services.partitions);
     loop {
         let image = images.borrow_and_update().clone();
         let outcome = Box::pin(round(&services, &image)).await;
@@ -113,9 +114,11 @@ async fn store(services: &Arc<Services>, image: &ClusterImage, jobs: &[&JobState
         }
     }
     for state in jobs {
-        let (id, facts) = (state.order.id, facts_of(image, state));
+        let id = state.order.id;
+        let facts = facts_of(image, state);
         let json = serde_json::to_vec(&facts).map_err(|error| ClientError::Invalid(error.to_string()))?;
-        let (key, mut batch) = (format!("{id}-{:x}", services.env.random_u64()), BatchBuilder::new(id.into()));
+        let key = format!("{id}-{:x}", services.env.random_u64());
+        let mut batch = BatchBuilder::new(id.into());
         batch.push(id.into(), Some(key.as_bytes()), Some(&json), &[]);
         client.produce(TOPIC, 0, batch.build()).await?;
     }
@@ -123,7 +126,9 @@ async fn store(services: &Arc<Services>, image: &ClusterImage, jobs: &[&JobState
 }
 
 async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Result<(), ApiError> {
-    let (image, topic_id, mut jobs) = (services.metadata.image(), topic.to_string(), Vec::new());
+    let image = services.metadata.image();
+    let topic_id = topic.to_string();
+    let mut jobs = Vec::new();
     let ids = after.saturating_add(1)..=archived_up_to(&image);
     let mut visit = |facts: JobDetails| {
         jobs.extend(Some(facts).filter(|it| it.topic_id == topic_id).and_then(|it| erasure_of(&it)).map(Arc::new));
@@ -151,7 +156,8 @@ pub(crate) async fn visit_archive(
     if ids.is_empty() || services.metadata.image().topics.by_name(TOPIC).is_none() {
         return Ok(());
     }
-    let (client, mut next_id) = (own_client(services), i64::from(*ids.start()));
+    let client = own_client(services);
+    let mut next_id = i64::from(*ids.start());
     let damaged = |why: String| ApiError::new(ErrorCode::CorruptMessage, format!("{TOPIC}: {why}"));
     let Some((mut offset, _)) = client.offset_at(TOPIC, 0, next_id).await.map_err(api_error)? else { return Ok(()) };
     let (_, end) = client.ends(TOPIC, 0).await.map_err(api_error)?;

@@ -5,7 +5,8 @@ use ottla_metadata::{ClusterImage, JobKind, JobReport, JobState, awaited_by};
 
 /// All that is known of a job, its salt and hashes included.
 pub(crate) fn facts_of(image: &ClusterImage, state: &JobState) -> JobDetails {
-    let (job, (awaited, awaits_tier)) = (&state.order, awaited_by(state, image));
+    let job = &state.order;
+    let (awaited, awaits_tier) = awaited_by(state, image);
     let shows_hashes = job.kind.erases();
     let departed = job.brokers.iter().filter(|id| !state.nodes.contains_key(id) && !awaited.contains(id));
     JobDetails {

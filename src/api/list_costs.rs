@@ -24,7 +24,8 @@ pub enum ClusterList {
 impl ClusterList {
     /// The estimate for this cluster, as this broker knows it.
     pub fn bytes(self, services: &Services) -> usize {
-        let (image, groups) = (services.metadata.image(), services.env.memory().groups.used());
+        let image = services.metadata.image();
+        let groups = services.env.memory().groups.used();
         match self {
             ClusterList::Topics => TOPIC_BYTES * image.topics.len() + PARTITION_BYTES * image.topics.partition_count(),
             ClusterList::Acls => 3 * memory_of_acls(&image.acls),

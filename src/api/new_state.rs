@@ -50,7 +50,8 @@ pub(crate) fn admit_transaction(
     producer: ProducerId,
     topics: &[TransactionTopic],
 ) -> Result<(), ApiError> {
-    let (state, image) = (&ctx.services.env.memory().producers, ctx.services.metadata.image());
+    let state = &ctx.services.env.memory().producers;
+    let image = ctx.services.metadata.image();
     let ids =
         topics.iter().filter(|_| !state.is_ample()).filter_map(|it| Some((image.topics.by_name(&it.topic)?.id, it)));
     let ids =
@@ -63,7 +64,8 @@ pub(crate) fn admit_transaction(
 
 pub(crate) async fn admit_transactional_id(ctx: &Context, id: &str) -> Result<(), ApiError> {
     check_transactional_id(ctx, id)?;
-    let (state, coordinator) = (&ctx.services.env.memory().producers, &ctx.services.transactions.coordinator);
+    let state = &ctx.services.env.memory().producers;
+    let coordinator = &ctx.services.transactions.coordinator;
     if state.is_ample() || !matches!(coordinator.send(id, DescribeTransaction(id.into())).await, Ok(None)) {
         return Ok(());
     }
@@ -137,7 +139,8 @@ pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: Check
 fn reject_grown_metadata(stored: &[FetchedTopic], offsets: &mut CheckedOffsets) {
     let sizes =
         stored.iter().flat_map(|topic| topic.partitions.iter().map(|it| ((&topic.topic, it.index), it.metadata.len())));
-    let (sizes, mut grown): (BTreeMap<_, _>, _) = (sizes.collect(), BTreeSet::new());
+    let sizes: BTreeMap<_, _> = sizes.collect();
+    let mut grown = BTreeSet::new();
     for topic in &offsets.known {
         let bytes_max = |index| sizes.get(&(&topic.name, index)).map_or(0, |bytes| *bytes).max(USUAL_METADATA_BYTES);
         let larger = topic.partitions.iter().filter(|it| it.metadata.len() > bytes_max(it.index));
@@ -185,7 +188,8 @@ fn admit(ctx: &Context, state: &StateLimit, kind: &str, more: usize) -> Result<(
 
 /// Also logs the reason, because several responses have no field for it.
 fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiError {
-    let (used, limit) = (byte_size(used as u64), byte_size(limit as u64));
+    let used = byte_size(used as u64);
+    let limit = byte_size(limit as u64);
     let reason = format!(
         "This broker has no memory left for new {kind} from {}: {used} of {limit} is in use. The last 20% is reserved \
          for principals that use little of this memory. Raise ottla.memory.bytes, delete unused {kind}, or wait for \

@@ -28,7 +28,8 @@ pub struct RefusedOffsets(Vec<Option<ErrorCode>>);
 
 impl CheckedOffsets {
     pub fn new<'a>(image: &ClusterImage, topics: impl Iterator<Item = RequestedOffsets<'a>>) -> CheckedOffsets {
-        let (mut known, mut refused) = (Vec::new(), Vec::new());
+        let mut known = Vec::new();
+        let mut refused = Vec::new();
         for RequestedOffsets { name, id, partitions } in topics {
             let topic = id.map_or_else(|| image.topics.by_name(name), |id| image.topics.by_id(id));
             let missing = match id {

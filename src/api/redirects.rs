@@ -59,7 +59,8 @@ mod tests {
     use ottla_metadata::{Broker, Endpoint, MetadataRecord, PartitionRegistration};
 
     fn broker(id: i32, listener: &str, fenced: bool) -> MetadataRecord {
-        let (host, protocol) = (format!("h{id}"), "PLAINTEXT".to_owned());
+        let host = format!("h{id}");
+        let protocol = "PLAINTEXT".to_owned();
         let endpoint = Endpoint { listener: listener.to_owned(), host, port: 9092, protocol };
         MetadataRecord::RegisterBroker(Broker {
             epoch: i64::from(id),

@@ -414,7 +414,8 @@ mod tests {
     #[test]
     fn messages_have_the_shapes_of_kafka() {
         for version in 0..=1 {
-            let (request, response) = (|key| schema::request(key, version), |key| schema::response(key, version));
+            let request = |key| schema::request(key, version);
+            let response = |key| schema::response(key, version);
             check::<StreamsGroupHeartbeatRequest>(request(88).unwrap(), version, "heartbeat");
             check::<StreamsGroupHeartbeatResponse>(response(88).unwrap(), version, "heartbeat answer");
             check::<StreamsGroupDescribeRequest>(request(89).unwrap(), version, "describe");

@@ -143,7 +143,8 @@ impl Api {
 
     /// The same row for an API of another number, which the protocol crate lacks and whose bytes are the same.
     const fn under(mut self, key: i16, name: &'static str) -> Api {
-        (self.key, self.name) = (key, name);
+        self.key = key;
+        self.name = name;
         self
     }
 
@@ -542,8 +543,11 @@ pub fn apis_markdown() -> String {
         } else {
             String::new()
         };
-        let (versions, kafka) = (versions(&api.versions), kafka_versions(api.key));
-        let (key, name, gaps) = (api.key, api.name, api.gaps);
+        let versions = versions(&api.versions);
+        let kafka = kafka_versions(api.key);
+        let key = api.key;
+        let name = api.name;
+        let gaps = api.gaps;
         // Writing to a string cannot fail.
         let _ = writeln!(text, "| {key} | {name} | {versions}{advertised} | {kafka} | {scope} | {decided} | {gaps} |");
     }

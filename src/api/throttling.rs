@@ -200,7 +200,9 @@ impl Mutations {
     /// The quota as the controller asks it.
     pub fn quota(&self) -> MutationQuota {
         let Some(measured) = self.measured.clone() else { return MutationQuota::default() };
-        let (quotas, wait, strict) = (Arc::clone(&self.quotas), Arc::clone(&self.wait), self.strict);
+        let quotas = Arc::clone(&self.quotas);
+        let wait = Arc::clone(&self.wait);
+        let strict = self.strict;
         MutationQuota::new(move |partitions| {
             let wait_ms = quotas.mutate(&measured, partitions, strict);
             if wait_ms > 0 {
@@ -223,7 +225,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_latest_time_holds() {
-        let (env, throttled) = (Env::real(), ThrottledUntil::default());
+        let env = Env::real();
+        let throttled = ThrottledUntil::default();
         let now = || env.now();
         assert_eq!(throttled.get(now), None);
         let start = now();

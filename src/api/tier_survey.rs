@@ -29,7 +29,8 @@ pub struct LedTierTopic {
 
 /// Of one topic, or of all.
 pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTopic> {
-    let (config, image) = (services.config.load(), services.metadata.image());
+    let config = services.config.load();
+    let image = services.metadata.image();
     if services.partitions.replication().tier().is_none() && config.broker().root_key_source().is_none() {
         return Vec::new();
     }
@@ -47,7 +48,8 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
 
 /// What the whole cluster has in the bucket; `None` without a tier. It walks the packs.
 pub fn survey_bucket(services: &Services) -> Option<BucketFacts> {
-    let (tier, image) = (services.partitions.replication().tier()?, services.metadata.image());
+    let tier = services.partitions.replication().tier()?;
+    let image = services.metadata.image();
     let written_ms = tier.meters().written_restore_point_ms();
     let committed = image.tier.packs().filter(|(_, pack)| pack.state == PackState::Committed).count() as u64;
     let indexed: u64 = indexes_of(&image.tier).summaries().map(|(_, index)| u64::from(index.packs)).sum();
@@ -62,15 +64,18 @@ pub fn survey_bucket(services: &Services) -> Option<BucketFacts> {
 
 impl LedTierTopic {
     fn of(partitions: &[Arc<Partition>], image: &ClusterImage, now_ms: WallMillis) -> LedTierTopic {
-        let (id, name) = (partitions[0].topic_id(), partitions[0].topic().to_string());
-        let (mut topic, settings) = (LedTierTopic { id, name, ..LedTierTopic::default() }, partitions[0].settings());
+        let id = partitions[0].topic_id();
+        let name = partitions[0].topic().to_string();
+        let mut topic = LedTierTopic { id, name, ..LedTierTopic::default() };
+        let settings = partitions[0].settings();
         topic.facts.mode = mode(&settings, image.tier.of_topic(RemoteKind::Copy, id).next().is_some());
         for partition in partitions {
             let mut sizes = TierSizes { local_bytes: partition.size().0, ..TierSizes::default() };
             if topic.facts.mode == TierMode::Copied {
                 sizes.tier_bytes = image.tier.log((RemoteKind::Copy, partition.id())).map_or(0, |copy| copy.bytes);
             } else if let Some(figures) = partition.tier_figures() {
-                (sizes.tier_bytes, sizes.lag_bytes) = (figures.tier_bytes, figures.lag_bytes);
+                sizes.tier_bytes = figures.tier_bytes;
+                sizes.lag_bytes = figures.lag_bytes;
                 sizes.lag_ms = figures.due_since_ms.map_or(0, |since_ms| (now_ms - since_ms).max(0));
                 topic.runs += figures.runs as u64;
                 topic.lag_chunks += figures.lag_chunks as u64;

@@ -172,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_replica_in_a_failed_directory_is_offline() {
-        let (well, failed) = (KafkaUuid(0xd1), KafkaUuid(0xd2));
+        let well = KafkaUuid(0xd1);
+        let failed = KafkaUuid(0xd2);
         let broker = |id: i32| match broker(id, "CLIENTS", false) {
             MetadataRecord::RegisterBroker(broker) => {
                 MetadataRecord::RegisterBroker(Broker { log_dirs: vec![well], ..broker })

@@ -23,9 +23,11 @@ pub async fn verify_produced(
     request: &ProduceRequest,
     topics: &[Result<&Topic, ErrorCode>],
 ) -> BTreeMap<(TopicId, PartitionIndex), Result<Verified, ErrorCode>> {
-    let (version, partitions) = (ctx.request.version, &ctx.services.partitions);
+    let version = ctx.request.version;
+    let partitions = &ctx.services.partitions;
     let Some(id) = &request.transactional_id else { return BTreeMap::new() };
-    let (mut producer, mut writes) = (None, Vec::new());
+    let mut producer = None;
+    let mut writes = Vec::new();
     for (data, topic) in request.topic_data.iter().zip(topics) {
         for batch in &data.partition_data {
             let header = batch.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());

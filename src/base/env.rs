@@ -160,7 +160,9 @@ impl Env {
         let memory = MemoryBudget::default();
         let [blocking, delayable] =
             [1, 2].map(|part| Arc::new(Semaphore::new(memory.shares().blocking_threads / part)));
-        let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
+        let rng = Mutex::new(rng);
+        let threads = Mutex::default();
+        let gate = Arc::default();
         Env(Arc::new(Inner {
             wall,
             rng,
@@ -580,7 +582,8 @@ mod tests {
 
     #[test]
     fn threads_are_waited_for_until_they_have_ended() {
-        let (env, has_worked) = (Env::real(), Arc::new(AtomicBool::new(false)));
+        let env = Env::real();
+        let has_worked = Arc::new(AtomicBool::new(false));
         let note = has_worked.clone();
         let work = move || {
             (0..1000).for_each(|_| std::thread::yield_now());
@@ -598,7 +601,8 @@ mod tests {
         let (end, ended) = mpsc::channel::<()>();
         let ended = Arc::new(Mutex::new(ended));
         let reads = (0..2 * THREADS_OF_THE_RUNTIME).map(|_| {
-            let (env, ended) = (env.clone(), ended.clone());
+            let env = env.clone();
+            let ended = ended.clone();
             // The first waits for the channel to close, the others for the lock that the first holds.
             env.clone().spawn(async move { env.blocking(move || ended.lock().recv().is_err()).await })
         });

@@ -89,7 +89,8 @@ impl LogQueue {
             // The output may be closed.
             let _ = output.write_all(&bytes).and_then(|()| output.flush());
             let mut lines = self.lines.lock();
-            (lines.written, lines.figures.is_dropping) = (queued, false);
+            lines.written = queued;
+            lines.figures.is_dropping = false;
             lines.is_slow &= lines.written < lines.queued;
             self.changed.notify_all();
         }

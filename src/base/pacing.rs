@@ -39,7 +39,9 @@ mod tests {
 
     #[tokio::test]
     async fn slots_follow_each_other_and_idle_time_is_lost() {
-        let (mut pacer, now, second) = (Pacer::default(), crate::env::Env::real().now(), Duration::from_secs(1));
+        let mut pacer = Pacer::default();
+        let now = crate::env::Env::real().now();
+        let second = Duration::from_secs(1);
         assert_eq!(pacer.reserve(now, time_at_rate(200, 100.0)), now..now + 2 * second);
         assert_eq!(pacer.reserve(now + second, second), now + 2 * second..now + 3 * second);
         assert_eq!(pacer.reserve(now + 9 * second, second), now + 9 * second..now + 10 * second);

@@ -6,7 +6,8 @@ use std::fmt::Write;
 /// `1,234,567`.
 pub fn grouped(number: impl Into<i128>) -> String {
     let number = number.into();
-    let (digits, mut text) = (number.unsigned_abs().to_string(), String::from(if number < 0 { "-" } else { "" }));
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::from(if number < 0 { "-" } else { "" });
     for (place, digit) in digits.chars().enumerate() {
         if place > 0 && (digits.len() - place) % 3 == 0 {
             text.push(',');
@@ -24,9 +25,11 @@ pub fn counted(count: impl TryInto<i128>, noun: &str) -> String {
 
 /// `512 B`, `1.5 KiB`, `120 GiB`.
 pub fn byte_size(bytes: u64) -> String {
-    let (mut size, mut units) = (bytes as f64, ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].as_slice());
+    let mut size = bytes as f64;
+    let mut units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].as_slice();
     while size >= 1023.5 {
-        (size, units) = (size / 1024.0, &units[1..]);
+        size = size / 1024.0;
+        units = &units[1..];
     }
     format!("{size:.*} {}", usize::from(bytes >= 1024 && size < 99.95), units[0])
 }

@@ -129,7 +129,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path().join("long".repeat(40));
         std::fs::create_dir(&folder).unwrap();
-        let (first, second) = (folder.join("first"), folder.join("second"));
+        let first = folder.join("first");
+        let second = folder.join("second");
         assert!(UnixListener::bind(&first).is_err());
 
         let _listener = with_short_path(&first, |path| UnixListener::bind(path)).unwrap();
@@ -142,7 +143,8 @@ mod tests {
     #[test]
     fn both_forms_measure_the_same_volume() {
         let folder = std::env::temp_dir();
-        let (space, portable) = (volume_space(&folder).unwrap(), portable::volume_space(&folder).unwrap());
+        let space = volume_space(&folder).unwrap();
+        let portable = portable::volume_space(&folder).unwrap();
         assert_eq!(space.total_bytes, portable.total_bytes);
         assert!((1..=portable.total_bytes).contains(&portable.usable_bytes), "{portable:?}");
     }

@@ -20,8 +20,10 @@ pub fn parse_timestamp(text: &str) -> Option<WallMillis> {
 pub fn timestamp_text(ms: WallMillis) -> String {
     let limit = if ms < 0 { UtcDateTime::MIN } else { UtcDateTime::MAX };
     let time = UtcDateTime::from_unix_timestamp(ms.div_euclid(1000)).unwrap_or(limit);
-    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.as_hms());
-    let (month, millis) = (u8::from(month), ms.rem_euclid(1000));
+    let (year, month, day) = time.to_calendar_date();
+    let (hour, minute, second) = time.as_hms();
+    let month = u8::from(month);
+    let millis = ms.rem_euclid(1000);
     let fraction = if millis == 0 { String::new() } else { format!(".{millis:03}") };
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
@@ -29,7 +31,8 @@ pub fn timestamp_text(ms: WallMillis) -> String {
 fn date_and_time(text: &str) -> Option<WallMillis> {
     let (date, rest) = text.split_once(['T', 't'])?;
     let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
-    let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
+    let [year, month, day] = three(date, '-')?;
+    let [hour, minute, second] = three(time, ':')?;
     let month = Month::try_from(digits(month, 1..13)? as u8).ok()?;
     let date = Date::from_calendar_date(digits(year, 0..10_000)? as i32, month, digits(day, 1..32)? as u8).ok()?;
     let minutes = digits(hour, 0..24)? * 60 + digits(minute, 0..60)? - zone_minutes(zone)?;

@@ -104,7 +104,8 @@ fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, que
     if requester.principal.is_service() || settings.super_users.contains(&requester.principal.to_string()) {
         return MatchingRule::SuperUser;
     }
-    let (mut allowed, mut is_closed) = (None, false);
+    let mut allowed = None;
+    let mut is_closed = false;
     for (pattern, rule) in acls.applying_to(question.resource_type, question.name) {
         is_closed = true;
         let holds = match rule.permission {
@@ -247,7 +248,8 @@ mod tests {
     fn a_node_without_metadata_does_not_take_the_lack_of_acls_for_a_permission() {
         let settings = AuthorizerSettings { super_users: ["User:node".to_owned()].into(), ..Default::default() };
         let id = ottla_base::ids::KafkaUuid(7).into();
-        let (empty, loaded) = (image(&[]), image(&[]).replay(&[MetadataRecord::ClusterId { id }]));
+        let empty = image(&[]);
+        let loaded = image(&[]).replay(&[MetadataRecord::ClusterId { id }]);
         let is_open = |image, user| is_open_by_default(&settings, image, &requester(user));
         assert!(!is_open(&empty, "alice") && is_open(&loaded, "alice") && is_open(&empty, "ANONYMOUS"));
     }
@@ -263,7 +265,8 @@ mod tests {
     /// The rule for `alice READ foo`.
     fn rule(acls: &[&str], asked: &str, open: bool) -> MatchingRule {
         let Acl { pattern, rule } = acl(&format!("ALLOW {asked}"));
-        let (operation, resource_type) = (rule.operation, pattern.resource_type);
+        let operation = rule.operation;
+        let resource_type = pattern.resource_type;
         let question = Question { operation, resource_type, name: &pattern.name, is_explicit: true };
         let user = rule.principal.strip_prefix("User:").unwrap();
         decide(&settings(open), &image(acls).acls, &requester(user), &question)

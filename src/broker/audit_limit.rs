@@ -39,7 +39,8 @@ impl AuditLimit {
     pub fn admit(&self, now: Instant) -> Option<u64> {
         let mut written = self.written.lock();
         if written.began.is_none_or(|began| now.duration_since(began) >= self.period) {
-            (written.began, written.lines) = (Some(now), 0);
+            written.began = Some(now);
+            written.lines = 0;
         }
         if written.lines >= self.lines_max {
             written.left_out += 1;
@@ -57,7 +58,8 @@ mod tests {
 
     #[test]
     fn lines_above_the_rate_are_counted() {
-        let (limit, began) = (AuditLimit::new(2), Env::real().now());
+        let limit = AuditLimit::new(2);
+        let began = Env::real().now();
         let at = |millis| limit.admit(began + Duration::from_millis(millis));
         assert_eq!([at(0), at(500), at(600), at(999)], [Some(0), Some(0), None, None]);
         assert_eq!([at(1000), at(1500), at(1600)], [Some(2), Some(0), None]);

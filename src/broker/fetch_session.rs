@@ -257,7 +257,9 @@ impl FetchSessions {
         // A request that guesses the id waits here until the session is complete.
         let mut session = shared.lock();
         let Some(id) = self.add(&shared, &request) else { return FetchPlan::without_session(request.wanted) };
-        (session.id, session.next_epoch, session.uses_topic_ids) = (id, 1, request.uses_topic_ids);
+        session.id = id;
+        session.next_epoch = 1;
+        session.uses_topic_ids = request.uses_topic_ids;
         for (key, wanted) in &request.wanted {
             session.put(key.clone(), *wanted);
         }
@@ -266,7 +268,9 @@ impl FetchSessions {
 
     /// Gives a new session a slot, if it gets one, and returns its id.
     fn add(&self, session: &Arc<Mutex<FetchSession>>, request: &SessionRequest) -> Option<i32> {
-        let (is_follower, partitions, now_ms) = (request.is_follower, request.wanted.len(), request.now_ms);
+        let is_follower = request.is_follower;
+        let partitions = request.wanted.len();
+        let now_ms = request.now_ms;
         if partitions == 0 {
             return None;
         }
@@ -287,7 +291,8 @@ impl FetchSessions {
     }
 
     fn resume(&self, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
-        let (id, now_ms) = (request.session_id, request.now_ms);
+        let id = request.session_id;
+        let now_ms = request.now_ms;
         let shared = self.slots.lock().get(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?.session.clone();
         let mut session = shared.lock();
         session.resume(request)?;
@@ -296,7 +301,8 @@ impl FetchSessions {
             return Ok(FetchPlan::without_session(Vec::new()));
         }
         if let Some(slot) = self.slots.lock().get_mut(&id) {
-            (slot.used_ms, slot.partitions) = (now_ms, session.order.len());
+            slot.used_ms = now_ms;
+            slot.partitions = session.order.len();
         }
         Ok(FetchPlan::in_session(&shared, &session, true, session.wanted()))
     }

@@ -83,7 +83,8 @@ impl TopicCreator {
 
     /// What `name` looks like when the broker creates it.
     fn topic_to_create(&self, name: &str) -> NewTopic {
-        let (config, live) = (self.config.load(), live_brokers(&self.metadata.image()));
+        let config = self.config.load();
+        let live = live_brokers(&self.metadata.image());
         match name {
             CONSUMER_OFFSETS => consumer_offsets(&config, live),
             TRANSACTION_STATE => transaction_state(&config, live),

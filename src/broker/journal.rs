@@ -55,7 +55,8 @@ impl Journal for PartitionJournal {
     }
 
     fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'static, Result<Bytes, ErrorCode>> {
-        let (partition, epoch) = (self.partition.clone(), self.epoch);
+        let partition = self.partition.clone();
+        let epoch = self.epoch;
         Box::pin(async move {
             let ask = ReadRequest {
                 from,

@@ -218,7 +218,8 @@ mod tests {
     /// Broker 1 leads partitions 0 and 2, broker 2 partition 1; partition 3 has no leader.
     fn image() -> ClusterImage {
         let broker = |id: i32| {
-            let (host, protocol) = (format!("h{id}"), "PLAINTEXT".to_owned());
+            let host = format!("h{id}");
+            let protocol = "PLAINTEXT".to_owned();
             let endpoint = Endpoint { listener: LISTENER.to_owned(), host, port: 1, protocol };
             MetadataRecord::RegisterBroker(Broker { endpoints: vec![endpoint], ..Broker::plain(id) })
         };
@@ -241,7 +242,8 @@ mod tests {
         let env = Env::simulated(1, 0, network.host("asker"));
         let requests: Arc<AtomicUsize> = Arc::default();
         for host in ["h1", "h2"] {
-            let (host, requests) = (Env::simulated(2, 0, network.host(host)), requests.clone());
+            let host = Env::simulated(2, 0, network.host(host));
+            let requests = requests.clone();
             let listener = host.net().bind("", 1).await.unwrap();
             env.spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
@@ -249,7 +251,8 @@ mod tests {
                 }
             });
         }
-        let (image, offsets) = (image(), LeaderOffsets::default());
+        let image = image();
+        let offsets = LeaderOffsets::default();
         let ids: BTreeSet<_> = (0..5).map(|partition| TopicIdPartition { topic: TOPIC, partition }).collect();
         let known = || ids.iter().map(|id| offsets.high_watermark(*id)).collect::<Vec<_>>();
         let connector = Connector::plaintext(&env);

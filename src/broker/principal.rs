@@ -134,7 +134,8 @@ impl Principal {
         let named = Principal::new(string(&mut cursor)?, string(&mut cursor)?);
         let mut principal = Principal { is_by_token: cursor.i8().ok()? != 0, ..named };
         for _ in 0..cursor.unsigned_varint().ok()? {
-            let (tag, length) = (cursor.unsigned_varint().ok()?, cursor.unsigned_varint().ok()?);
+            let tag = cursor.unsigned_varint().ok()?;
+            let length = cursor.unsigned_varint().ok()?;
             let mut field = Cursor::new(cursor.take(usize::try_from(length).ok()?).ok()?);
             if tag == GROUPS_TAG {
                 let groups = (0..field.length(true).ok()??).map(|_| string(&mut field).map(str::to_owned));

@@ -168,7 +168,8 @@ impl AclsArgs {
     async fn list(&self, client: &KafkaClient, principal: Option<String>, of: &AclResourceArgs) -> Result<(), String> {
         let mut acls = client.describe_acls(&AclFilter { principal, ..ALL_ACLS }).await.map_err(AccessError::from)?;
         let applying = |(resource_type, name): (ResourceType, &str)| {
-            let (resource_type, name) = (Some(resource_type), Some(name.to_owned()));
+            let resource_type = Some(resource_type);
+            let name = Some(name.to_owned());
             AclFilter { resource_type, name, name_match: NameMatch::Applies, ..ALL_ACLS }
         };
         let filters: Vec<AclFilter> = of.named().map(applying).collect();
@@ -264,7 +265,8 @@ pub(super) fn print_acls(acls: &[Acl], as_json: bool) {
         return print_json(&Vec::from_iter(acls.iter().map(AclRecord::from)));
     }
     let rows = grants_of(acls).into_iter().map(|grant| {
-        let (operations, permission) = (grant.operation_words(), grant.permission.name().to_ascii_lowercase());
+        let operations = grant.operation_words();
+        let permission = grant.permission.name().to_ascii_lowercase();
         vec![grant.principal, permission, operations, resource_phrase(&grant.pattern), grant.host]
     });
     print_table(&["PRINCIPAL", "PERMISSION", "OPERATIONS", "RESOURCE", "HOST"], rows);

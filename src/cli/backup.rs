@@ -152,7 +152,8 @@ impl Restore {
         match self.restore() {
             Err(why) => refuse(&why, 1),
             Ok(manifest) => {
-                let (node, cluster) = (manifest.node_id, manifest.cluster_id);
+                let node = manifest.node_id;
+                let cluster = manifest.cluster_id;
                 print_line(format!(
                     "restored node {node} of cluster {cluster} as of Unix time {} ms",
                     manifest.begun_ms

@@ -189,7 +189,8 @@ impl ClientProperties {
     }
 
     async fn connect(&self, env: &Env, of_flag: &[String], timeout: Duration) -> Result<KafkaClient, String> {
-        let (connector, bootstrap) = (self.connector(env)?, self.bootstrap(of_flag)?);
+        let connector = self.connector(env)?;
+        let bootstrap = self.bootstrap(of_flag)?;
         let is_default = of_flag.is_empty() && !self.values.contains_key("bootstrap.servers");
         let credentials = self.lines.get("sasl.jaas.config").or(self.lines.get("sasl.password"));
         Entry::reach(&connector, &bootstrap, timeout).await.map_err(|why| match credentials {

@@ -255,7 +255,8 @@ impl ClusterMirrorsArgs {
         (choice, source): (&MirrorTopicChoice, MirrorSource),
         signals: &Signals,
     ) -> Result<ExitCode, String> {
-        let (name, json) = (self.mirror.as_deref(), self.json);
+        let name = self.mirror.as_deref();
+        let json = self.json;
         let command =
             MirrorInvocation { client, name: name.unwrap_or_default(), choice, json, began: client.env().now() };
         let detail = match (self.failed, self.partitions) {
@@ -286,7 +287,8 @@ impl ClusterMirrorsArgs {
     /// Clap's `requires` does not hold where the required flag conflicts with one that is given.
     fn check_flags(&self) -> Result<(), String> {
         let MirrorActionArgs { create, alter, start, stop, failback, delete, list, describe, .. } = self.action;
-        let (defines, has_patterns) = (create || alter, !self.topics.is_empty() || !self.exclude.is_empty());
+        let defines = create || alter;
+        let has_patterns = !self.topics.is_empty() || !self.exclude.is_empty();
         let mistakes = [
             (
                 self.mirror.is_none() && (has_patterns || !list && !describe),

@@ -153,8 +153,8 @@ impl ConsoleConsumerArgs {
     }
 
     async fn consume(&self, env: &Env, signals: &Signals, has_schemas: bool) -> Result<ExitCode, String> {
-        let (printer, given) =
-            (self.printer(env, has_schemas)?, [&*self.consumer_property, &*self.command_property].concat());
+        let printer = self.printer(env, has_schemas)?;
+        let given = [&*self.consumer_property, &*self.command_property].concat();
         check_given(&given)?;
         let topics = match &self.include {
             Some(pattern) => TopicInterest::matching(pattern).map_err(|why| format!("--include {pattern}: {why}"))?,
@@ -163,7 +163,8 @@ impl ConsoleConsumerArgs {
         let file = self.command_config.as_deref().or(self.consumer_config.as_deref());
         let (client, properties) = connect_with(env, self.bootstrap_server.as_deref(), file, &given).await?;
         let ConsoleChoices { group, reset, visible, commits, creates } = self.choices(&properties)?;
-        let (stop, timeout_ms) = (StopRequest::default(), self.timeout_ms.and_then(|ms| u64::try_from(ms).ok()));
+        let stop = StopRequest::default();
+        let timeout_ms = self.timeout_ms.and_then(|ms| u64::try_from(ms).ok());
         let mut consumption = Consumption::new(env, printer, timeout_ms.map(Duration::from_millis), &stop);
         self.find_topic(&client, creates).await?;
         let (end, signal) = if let Some(group) = group {
@@ -200,7 +201,8 @@ impl ConsoleConsumerArgs {
         let records_max = self.max_messages.filter(|count| *count != -1).map(|count| count.max(0).unsigned_abs());
         let mut printer = RecordPrinter::new(PrintFormat::Text(Box::new(layout)), record_output()?, records_max);
         if let Some((view, id_separator)) = view {
-            (printer.view, printer.id_separator) = (Some(view), id_separator);
+            printer.view = Some(view);
+            printer.id_separator = id_separator;
         }
         if self.skip_message_on_error {
             printer.pass_over_undecodable(|why| {

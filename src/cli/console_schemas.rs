@@ -54,8 +54,8 @@ impl SchemaProperties<'_> {
         let schemas = self.schemas(env)?;
         let mut encoder = RecordEncoder::new(schemas.clone(), topic, JsonStyle::Exact);
         let registers = take_switch(self.0, "auto.register", true) & take_switch(self.0, "auto.register.schemas", true);
-        let (uses_latest, normalize) =
-            (take_switch(self.0, "use.latest.version", false), take_switch(self.0, "normalize.schemas", false));
+        let uses_latest = take_switch(self.0, "use.latest.version", false);
+        let normalize = take_switch(self.0, "normalize.schemas", false);
         let has_keys = self.0.get("parse.key").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"));
         let has_plain_keys = match self.0.remove("key.serializer") {
             Some(class) if class.trim() != STRING_SERIALIZER => {
@@ -66,8 +66,10 @@ impl SchemaProperties<'_> {
             class => class.is_some(),
         };
         for part in KeyOrValue::BOTH {
-            let (name, subject) = (part.name(), part.subject(topic));
-            let (draft, id) = (self.draft(name, schema_type, normalize)?, self.0.remove(&format!("{name}.schema.id")));
+            let name = part.name();
+            let subject = part.subject(topic);
+            let draft = self.draft(name, schema_type, normalize)?;
+            let id = self.0.remove(&format!("{name}.schema.id"));
             let message = self
                 .0
                 .remove(&format!("{name}.schema.full.name"))
@@ -128,17 +130,20 @@ impl SchemaProperties<'_> {
 
     fn draft(&mut self, part: &str, schema_type: SchemaType, normalize: bool) -> Result<Option<SchemaDraft>, String> {
         let mut text_of = |key: String| {
-            let (text, file) = (self.0.remove(&key), self.0.remove(&format!("{key}.file")));
+            let text = self.0.remove(&key);
+            let file = self.0.remove(&format!("{key}.file"));
             text.map(Ok).or_else(|| file.map(|path| read_text(Path::new(path.trim())))).transpose()
         };
-        let (text, references) = (text_of(format!("{part}.schema"))?, text_of(format!("{part}.refs"))?);
+        let text = text_of(format!("{part}.schema"))?;
+        let references = text_of(format!("{part}.refs"))?;
         let invalid = || {
             format!("invalid property {part}.refs: expected a JSON array of schema references (name, subject, version)")
         };
         let references: Vec<Value> =
             serde_json::from_str(references.as_deref().unwrap_or("[]")).map_err(|_| invalid())?;
         let reference = |one: &Value| {
-            let (name, subject) = (one["name"].as_str()?.to_owned(), one["subject"].as_str()?.to_owned());
+            let name = one["name"].as_str()?.to_owned();
+            let subject = one["subject"].as_str()?.to_owned();
             Some(DraftReference { name, subject, version: one["version"].as_u64().and_then(|it| it.try_into().ok()) })
         };
         let references = references.iter().map(reference).collect::<Option<_>>().ok_or_else(invalid)?;

@@ -247,7 +247,8 @@ impl ConsumeArgs {
                 "Waiting for new records (use --from-beginning to include existing ones). Press Ctrl-C to exit.",
             );
         }
-        let (stop, has_end) = (StopRequest::default(), plan.until.is_some() || self.max_messages.is_some());
+        let stop = StopRequest::default();
+        let has_end = plan.until.is_some() || self.max_messages.is_some();
         let printer = self.printer(env, &client).await?;
         let mut consumption = Consumption::new(env, printer, self.timeout, &stop);
         let closed = stop.clone();
@@ -278,7 +279,8 @@ impl ConsumeArgs {
             let parse = |text: &String| LogPosition::parse(text, now_ms).map_err(|why| format!("{flag} {text}: {why}"));
             text.as_ref().map(parse).transpose()
         };
-        let (from, until) = (position("--from", &self.from)?, position("--until", &self.until)?);
+        let from = position("--from", &self.from)?;
+        let until = position("--until", &self.until)?;
         if let (Some(LogPosition::Offset(first)), Some(LogPosition::Offset(end)))
         | (Some(LogPosition::Time(first)), Some(LogPosition::Time(end))) = (from, until)
             && first > end

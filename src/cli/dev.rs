@@ -124,7 +124,10 @@ impl DevArgs {
                 topics.push(wish.clone());
             }
         }
-        let (nodes, port, free_ports, containers) = (self.nodes, self.port, self.free_ports, self.containers());
+        let nodes = self.nodes;
+        let port = self.port;
+        let free_ports = self.free_ports;
+        let containers = self.containers();
         let options = DevOptions { nodes, data_dir, containers, port, free_ports, topics, sources, machine: MACHINE };
         let run = || run_client(async |env| self.serve(&env, options, &seed, watched).await);
         if self.seed.is_some() || self.demo { with_schema_stack(run) } else { run() }
@@ -143,7 +146,8 @@ impl DevArgs {
     }
 
     async fn serve(&self, env: &Env, options: DevOptions, seed: &Seed, watched: Option<WatchedProcess>) -> ExitCode {
-        let (end_log, is_kept) = (logging::start_on_stderr(), options.data_dir.is_some());
+        let end_log = logging::start_on_stderr();
+        let is_kept = options.data_dir.is_some();
         let end = match end(env, watched) {
             // Each node would warn that the others are gone.
             Ok(end) => {
@@ -237,7 +241,8 @@ fn advertised_host(text: &str) -> Result<String, &'static str> {
 
 /// Handles the signals from now on. The future is ready at the first of them, or when the watched process has ended.
 fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Future<Output = ()>> {
-    let (mut term, mut int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut term = signal(SignalKind::terminate())?;
+    let mut int = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
     Ok(async move {
         let orphaned = async {

@@ -60,8 +60,8 @@ impl Doctor {
     }
 
     async fn probe(&self, env: &Env) -> Result<ProbeReport, String> {
-        let (properties, of_flag) =
-            (self.client.properties().map_err(|why| format!("doctor: {why}"))?, &self.client.bootstrap_server);
+        let properties = self.client.properties().map_err(|why| format!("doctor: {why}"))?;
+        let of_flag = &self.client.bootstrap_server;
         let address = match &self.address {
             Some(text) => address(text).ok_or_else(|| format!("invalid address {text}: expected host:port"))?,
             None => properties.bootstrap(of_flag)?.swap_remove(0),

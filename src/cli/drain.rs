@@ -90,7 +90,8 @@ impl DrainArgs {
         let draining = BalancingRequests::of_report(&self.plan(client, &[]).await?).draining;
         let ended = Vec::from_iter(draining.iter().copied().filter(|id| self.ids.contains(id)));
         if ended.is_empty() {
-            let (asked, draining) = (subject(&self.ids), named("broker", &draining));
+            let asked = subject(&self.ids);
+            let draining = named("broker", &draining);
             return Err(format!("{asked} not draining, so nothing was changed. Currently draining: {draining}"));
         }
         balancing::cancel_drain(client, &ended).await?;
@@ -102,7 +103,8 @@ impl DrainArgs {
     async fn drain(&self, client: &KafkaClient, signals: &Signals) -> Result<ExitCode, String> {
         let plan = self.plan(client, &self.ids).await?;
         let leavers = self.leavers(client, &plan).await?;
-        let (brokers, obstacles) = (&leavers.brokers, leavers.lasting_obstacles(&plan));
+        let brokers = &leavers.brokers;
+        let obstacles = leavers.lasting_obstacles(&plan);
         if !leavers.absent.is_empty() {
             self.shared.say(format!("{} already removed", subject(&leavers.absent)));
         }
@@ -132,7 +134,8 @@ impl DrainArgs {
     }
 
     async fn plan(&self, client: &KafkaClient, drain: &[i32]) -> Result<BalancingReport, BalancingError> {
-        let (drain, moves_named) = (drain.to_vec(), self.shared.moves_named());
+        let drain = drain.to_vec();
+        let moves_named = self.shared.moves_named();
         balancing::report(client, &BalancingInquiry { drain, moves_named, ..BalancingInquiry::default() }).await
     }
 
@@ -166,7 +169,8 @@ impl DrainArgs {
 
     /// Waits until the brokers are empty, and removes the nodes if asked.
     async fn finish(&self, client: &KafkaClient, leavers: &Leavers, goes_on: &str) -> Result<(), String> {
-        let (brokers, interrupted) = (&leavers.brokers, |why: String| format!("{why}\n{goes_on}"));
+        let brokers = &leavers.brokers;
+        let interrupted = |why: String| format!("{why}\n{goes_on}");
         if !brokers.is_empty() {
             self.shared.say(format!("{} draining", subject(brokers)));
             let is_over = |report: &BalancingReport| leavers.standing(report) != DrainStanding::Moving;
@@ -189,7 +193,8 @@ impl DrainArgs {
 }
 
 fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
-    let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
+    let reasons = reasons(obstacles);
+    let ids = id_list(brokers, " ");
     format!(
         "The drain cannot move every replica.{reasons}\nIt stays active: it moves the other replicas now, and the \
          blocked replicas once you fix the problem.\nMeanwhile, a new topic's replication factor cannot exceed the \

@@ -124,7 +124,8 @@ impl EraseArgs {
             return self.shared.give_keys(client, JobAction::Erase, topic, given).await;
         }
         print_error(PRICE_OF_RETIRING);
-        let (count, cluster) = (counted(keys.len(), "key"), self.shared.client.cluster_name());
+        let count = counted(keys.len(), "key");
+        let cluster = self.shared.client.cluster_name();
         confirm(
             &format!("Erase the records of {count} from {topic} in {cluster}, and destroy its old encryption keys?"),
             self.shared.yes,
@@ -170,9 +171,11 @@ impl EraseArgs {
             (_, Some(doubt)) => return Err(format!("{doubt}. {USE_HEX}")),
             (versions, None) => versions,
         };
-        let (mut misfits, mut json_keys) = (0, JsonKeys::default());
+        let mut misfits = 0;
+        let mut json_keys = JsonKeys::default();
         for key in keys.iter().filter(|_| !versions.is_empty()) {
-            let (before, text) = (forms.len(), String::from_utf8_lossy(key));
+            let before = forms.len();
+            let text = String::from_utf8_lossy(key);
             json_keys.add(&versions, &text);
             forms.extend(serialized_keys(&versions, &text)?.into_iter().map(|[stored, _]| stored));
             misfits += usize::from(forms.len() == before);

@@ -124,8 +124,8 @@ impl FaultArgs {
         let base = self.url.clone().or_else(|| Some(of_variable()?.1));
         let base = base.unwrap_or_else(|| format!("http://127.0.0.1:{FAULTS_PORT}"));
         let (route, body) = self.action.request();
-        let (url, body) =
-            (format!("{}/faults{route}", base.trim().trim_end_matches('/')), body.map(|it| it.to_string()));
+        let url = format!("{}/faults{route}", base.trim().trim_end_matches('/'));
+        let body = body.map(|it| it.to_string());
         run_client(async |env| {
             let request = WebRequest { url: &url, authorization: None, form: body.as_deref() };
             let answer = send_json(&env, &WebAccess { timeout: TIMEOUT, ..WebAccess::default() }, &request).await;

@@ -83,9 +83,11 @@ pub(super) fn with_options_last(mut words: Vec<OsString>, tree: impl FnOnce() ->
     }
     if end > 1 && end < words.len() {
         let tree = tree();
-        let (mut command, mut depth) = (&tree, 0);
+        let mut command = &tree;
+        let mut depth = 0;
         while let Some(next) = words.get(end + depth).and_then(|word| command.find_subcommand(word)) {
-            (command, depth) = (next, depth + 1);
+            command = next;
+            depth = depth + 1;
         }
         words[1..end + depth].rotate_right(depth);
     }

@@ -36,7 +36,8 @@ pub(super) fn print_overviews(groups: &[GroupOverview], problems: &BTreeMap<Stri
 
 pub(super) fn print_report(report: &GroupReport, findings: &[GroupFinding], now_ms: WallMillis) {
     let GroupOverview { group, state, .. } = &report.overview;
-    let (kind, coordinator) = (type_name(&report.overview), report.coordinator);
+    let kind = type_name(&report.overview);
+    let coordinator = report.coordinator;
     print_line(printable(&format!("{group}: {kind} group, {state}, coordinated by node {coordinator}")));
     for finding in findings {
         print_line(printable(format!("{}. {}", finding.sentence, finding.advice).trim_end()));
@@ -68,8 +69,11 @@ pub(super) fn print_report(report: &GroupReport, findings: &[GroupFinding], now_
 
 pub(super) fn print_plan(plan: &ResetPlan) {
     let rows = plan.partitions.iter().map(|planned| {
-        let (change, shift) = (&planned.change, planned.shift().map(|shift| format!("{shift:+}")));
-        let (partition, to, lag) = (change.partition.to_string(), change.to.to_string(), planned.lag().to_string());
+        let change = &planned.change;
+        let shift = planned.shift().map(|shift| format!("{shift:+}"));
+        let partition = change.partition.to_string();
+        let to = change.to.to_string();
+        let lag = planned.lag().to_string();
         vec![change.topic.clone(), partition, known(change.from), to, known(shift), lag, planned.note().to_owned()]
     });
     print_table(&["TOPIC", "PARTITION", "CURRENT", "NEW", "CHANGE", "NEW-LAG"], rows);

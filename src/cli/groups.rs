@@ -192,7 +192,8 @@ impl GroupsArgs {
         }
         if !seek.dry_run {
             let verb = if plan.family.is_some() { "Reset" } else { "Create" };
-            let (count, cluster) = (counted(plan.partitions.len(), "partition"), self.client.cluster_name());
+            let count = counted(plan.partitions.len(), "partition");
+            let cluster = self.client.cluster_name();
             confirm(&format!("{verb} the offsets of group {group} for {count} in {cluster}?"), seek.yes)?;
             apply_reset(client, group, &plan.changes()).await?;
         }
@@ -211,7 +212,8 @@ impl GroupsArgs {
     ) -> Result<(), String> {
         let idle = IdleGroup::find(client, group).await?;
         idle.family.ok_or_else(|| no_such(group))?;
-        let (count, cluster) = (counted(idle.offsets.len(), "partition"), self.client.cluster_name());
+        let count = counted(idle.offsets.len(), "partition");
+        let cluster = self.client.cluster_name();
         confirm(&format!("Delete group {group} and its offsets for {count} from {cluster}?"), *yes)?;
         delete_group(client, group).await?;
         match self.json {
@@ -229,7 +231,8 @@ impl GroupsArgs {
         if let Some(topic) = topics.iter().find(|topic| !names.iter().any(|name| name.topic == **topic)) {
             return Err(format!("--topic {topic}: group {group} has no offsets for this topic"));
         }
-        let (count, cluster) = (counted(names.len(), "partition"), self.client.cluster_name());
+        let count = counted(names.len(), "partition");
+        let cluster = self.client.cluster_name();
         confirm(
             &format!(
                 "Group {group} in {cluster} has committed offsets for {count} in the specified topics. Delete \

@@ -123,7 +123,8 @@ impl JobArgs {
     }
 
     pub(super) async fn wait(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
-        let (env, began) = (client.env(), client.env().now());
+        let env = client.env();
+        let began = client.env().now();
         let mut line = ProgressLine::new("job", began);
         let mut known = None;
         loop {
@@ -132,7 +133,8 @@ impl JobArgs {
             match answer.map(|mut list| list.orders.pop().map(|job| Receipt::new(list.cluster_id, job))) {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
-                    let (done, left) = (receipt.reached.len(), receipt.not_reached.len());
+                    let done = receipt.reached.len();
+                    let left = receipt.not_reached.len();
                     line.show(env.now(), &format!("{done} of {} steps finished", done + left), Vec::new());
                     known = Some(receipt);
                 }

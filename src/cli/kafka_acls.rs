@@ -156,7 +156,8 @@ impl KafkaAclsArgs {
 
     async fn remove(&self, client: &KafkaClient, targets: AclTargets) -> Result<(), String> {
         for ((resource_type, name), rules) in targets {
-            let (whole, resource) = (self.filter(resource_type, &name), self.filter_text(resource_type, &name));
+            let whole = self.filter(resource_type, &name);
+            let resource = self.filter_text(resource_type, &name);
             let question = match rules.is_empty() {
                 true => format!("delete all ACLs for resource filter `{resource}`"),
                 false => format!("remove ACLs: \n {}\n from resource filter `{resource}`", rule_lines(&rules)),
@@ -244,7 +245,8 @@ impl KafkaAclsArgs {
     }
 
     fn rules(&self, resource_type: ResourceType, operations: &[Operation]) -> Result<BTreeSet<AclRule>, String> {
-        let (mut rules, everywhere) = (BTreeSet::new(), vec![WILDCARD.to_owned()]);
+        let mut rules = BTreeSet::new();
+        let everywhere = vec![WILDCARD.to_owned()];
         let sides = [
             (Permission::Allow, &self.allow_principal, &self.allow_host),
             (Permission::Deny, &self.deny_principal, &self.deny_host),
@@ -252,7 +254,8 @@ impl KafkaAclsArgs {
         for (permission, principals, hosts) in sides {
             let hosts = if hosts.is_empty() { &everywhere } else { hosts };
             for (principal, host) in principals.iter().flat_map(|one| hosts.iter().map(move |host| (one, host))) {
-                let (principal, host) = (principal.trim(), host.trim());
+                let principal = principal.trim();
+                let host = host.trim();
                 let rule =
                     |&operation| AclRule { principal: principal.into(), host: host.into(), operation, permission };
                 rules.extend(operations.iter().map(rule));
@@ -315,12 +318,15 @@ fn pattern_text(pattern: &ResourcePattern) -> String {
 }
 
 fn resource_text(resource_type: ResourceType, name: &str, pattern_type: &str) -> String {
-    let (resource_type, name) = (resource_type.name(), printable(name));
+    let resource_type = resource_type.name();
+    let name = printable(name);
     format!("ResourcePattern(resourceType={resource_type}, name={name}, patternType={pattern_type})")
 }
 
 fn rule_text(AclRule { principal, host, operation, permission }: &AclRule) -> String {
-    let (principal, host, operation) = (printable(principal), printable(host), operation.name());
+    let principal = printable(principal);
+    let host = printable(host);
+    let operation = operation.name();
     format!("(principal={principal}, host={host}, operation={operation}, permissionType={})", permission.name())
 }
 

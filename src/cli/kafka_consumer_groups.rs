@@ -168,7 +168,8 @@ impl KafkaConsumerGroupsArgs {
     }
 
     async fn print_list(&self, client: &KafkaClient) -> Result<(), String> {
-        let (states, types) = (chosen("--state", &self.state, &STATES)?, chosen("--type", &self.types, &TYPES)?);
+        let states = chosen("--state", &self.state, &STATES)?;
+        let types = chosen("--type", &self.types, &TYPES)?;
         let is_among = |names: &[&str], name: &str| names.iter().any(|it| it.eq_ignore_ascii_case(name));
         let mut groups = client.list_group_states().await?;
         groups.retain(|(group, state)| {
@@ -216,7 +217,9 @@ impl KafkaConsumerGroupsArgs {
     }
 
     async fn delete_groups(&self, client: &KafkaClient) -> Result<(), String> {
-        let (mut deleted, mut failed, mut unexpected) = (Vec::new(), Vec::new(), None);
+        let mut deleted = Vec::new();
+        let mut failed = Vec::new();
+        let mut unexpected = None;
         for id in self.group_ids(client).await? {
             let Err(error) = client.delete_group(&id).await else {
                 deleted.push(format!("'{}'", printable(&id)));
@@ -241,9 +244,11 @@ impl KafkaConsumerGroupsArgs {
     async fn delete_some_offsets(&self, client: &KafkaClient) -> Result<(), String> {
         let whole = self.topic.iter().filter(|choice| choice.partitions.is_none());
         let topics = Vec::from_iter(whole.map(|choice| choice.topic.as_str()));
-        let (group, topics) = (&self.group[0], client.describe_topics(Some(&topics), false).await?);
+        let group = &self.group[0];
+        let topics = client.describe_topics(Some(&topics), false).await?;
         let thrown = |code: ErrorCode| code.is_error().then(|| kafka_text::exception(code, None));
-        let (mut names, mut rows) = (BTreeSet::new(), Vec::new());
+        let mut names = BTreeSet::new();
+        let mut rows = Vec::new();
         for choice in &self.topic {
             match choice.among(&topics) {
                 Some(found) => names.extend(found),
@@ -277,7 +282,8 @@ impl KafkaConsumerGroupsArgs {
         let read = |path: &PathBuf| {
             read_plans(&read_text(path)?, only_group).map_err(|why| format!("{}: {why}", path.display()))
         };
-        let (mut filed, mut plans) = (self.from_file.as_ref().map(read).transpose()?, Vec::new());
+        let mut filed = self.from_file.as_ref().map(read).transpose()?;
+        let mut plans = Vec::new();
         for group in self.group_ids(client).await? {
             let target = match &mut filed {
                 Some(filed) => ResetTarget::Each(filed.remove(&group).unwrap_or_default()),
@@ -311,7 +317,8 @@ impl KafkaConsumerGroupsArgs {
         let chosen = if self.all_topics || self.from_file.is_some() { &[] } else { self.topic.as_slice() };
         let plan = plan_reset(client, group, chosen, target).await?;
         for planned in plan.partitions.iter().filter(|it| it.is_clamped && matches!(target, ResetTarget::Time(_))) {
-            let (index, topic) = (planned.change.partition, &planned.change.topic);
+            let index = planned.change.partition;
+            let topic = &planned.change.topic;
             let warning =
                 format!("Partition {index} from topic {topic} is empty. Falling back to latest known offset.");
             print_line(format!("\nWarn: {warning}"));

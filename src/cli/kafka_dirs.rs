@@ -91,7 +91,8 @@ impl ExportArgs {
         run("export", &self.sources, config, export, |report| {
             print_line(format!("Exported {report}."));
             RecoveryPath::Export.losses().into_iter().for_each(print_line);
-            let (node, path) = (config.broker().node_id, config.broker().log_dirs.join(","));
+            let node = config.broker().node_id;
+            let path = config.broker().log_dirs.join(",");
             print_line(format!("Start Kafka as node {node} with log.dirs={path}. Do not set metadata.log.dir."));
             if report.replication_factor > 1 {
                 print_line(

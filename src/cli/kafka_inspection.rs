@@ -243,7 +243,8 @@ fn select_brokers(listed: &[&str], live: &[i32]) -> Result<Vec<i32>, String> {
     let listed = listed.iter().map(parse).collect::<Result<Vec<i32>, String>>()?;
     let unknown: Vec<i32> = listed.iter().copied().filter(|id| !live.contains(id)).collect();
     if !unknown.is_empty() {
-        let (unknown, live) = (joined(&unknown), joined(live));
+        let unknown = joined(&unknown);
+        let live = joined(live);
         return Err(format!(
             "ERROR: The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {live}"
         ));

@@ -71,7 +71,8 @@ pub(super) fn translate(
         let line = entries["sasl.username"].line;
         let password = literal("sasl.password").ok_or(format!("line {line}: sasl.username requires sasl.password"))?;
         let module = if mechanism.starts_with("SCRAM") { "scram.ScramLoginModule" } else { "plain.PlainLoginModule" };
-        let (user, password) = (quoted(&user), quoted(&password));
+        let user = quoted(&user);
+        let password = quoted(&password);
         add("sasl.jaas.config", format!("{SECURITY_PACKAGE}.{module} required username={user} password={password};"));
     } else if is_kerberos(&mechanism, entries) {
         let name = literal("sasl.kerberos.principal").unwrap_or_else(|| "kafkaclient".into());
@@ -86,8 +87,8 @@ pub(super) fn translate(
         let option = |(name, key): (&str, &str)| {
             Some(format!(" {name}={}", quoted(&literal(&format!("sasl.oauthbearer.{key}"))?)))
         };
-        let (package, options) =
-            (format!("{SECURITY_PACKAGE}.oauthbearer"), String::from_iter(options.into_iter().filter_map(option)));
+        let package = format!("{SECURITY_PACKAGE}.oauthbearer");
+        let options = String::from_iter(options.into_iter().filter_map(option));
         add("sasl.jaas.config", format!("{package}.OAuthBearerLoginModule required{options};"));
         add("sasl.login.callback.handler.class", format!("{package}.OAuthBearerLoginCallbackHandler"));
     }

@@ -59,7 +59,8 @@ impl MirrorInvocation<'_> {
         let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, timeout).await?;
         if !missing.is_empty() {
             let lines = Vec::from_iter(missing.iter().map(|line| line.trim_end_matches('.'))).join(".\n  ");
-            let (count, of) = (missing.len(), counted(topics.len(), "topic"));
+            let count = missing.len();
+            let of = counted(topics.len(), "topic");
             return Err(format!(
                 "Mirroring has not started for some topics: on this cluster, {count} of {of} did not \
                  appear.\n  {lines}.\nThe mirror keeps retrying."
@@ -124,7 +125,8 @@ impl MirrorInvocation<'_> {
     }
 
     pub(super) async fn stop(&self, force: bool, timeout: Duration, signals: &Signals) -> Result<ExitCode, String> {
-        let (before, is_of_everything) = (self.find().await?, self.choice.is_everything());
+        let before = self.find().await?;
+        let is_of_everything = self.choice.is_everything();
         let is_stopped = before.topics.iter().all(|topic| topic.state == MirrorState::Stopped);
         if is_stopped && (before.started.is_empty() || !is_of_everything) {
             if before.topics.is_empty() {
@@ -155,7 +157,8 @@ impl MirrorInvocation<'_> {
     /// Waits for the end of a stop, and says how it went.
     async fn finish(&self, stop: &MirrorStop<'_>, force: bool, timeout: Duration) -> Result<(), String> {
         let env = self.client.env();
-        let (mut line, mut reason) = (ProgressLine::new("stop", env.now()), None);
+        let mut line = ProgressLine::new("stop", env.now());
+        let mut reason = None;
         let following = stop.follow(self.client, |progress, waits_for| {
             // The reasons change with every round, and often only in their offsets.
             let shape = |text: &String| text.replace(|c: char| c.is_ascii_digit(), "");
@@ -193,8 +196,8 @@ impl MirrorInvocation<'_> {
                 topic.name
             ));
         }
-        let (count, how) =
-            (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records copied" });
+        let count = counted(stopped.len(), "topic");
+        let how = if force { "by force" } else { "with all records copied" };
         self.say_losses(RecoveryPath::Cutover);
         let sentence = format!(
             "Cutover complete: {count} STOPPED {how} (took {}). Clients can now produce to this cluster",

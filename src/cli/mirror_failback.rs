@@ -22,7 +22,9 @@ const GOES_ON: &str = "The failback is unfinished, so the topics stay read-only.
 impl MirrorInvocation<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
         let topics = BTreeSet::from_iter(self.give(MirrorAction::FailBack(self.choice.patterns.clone())).await?);
-        let (env, chosen, mut reason) = (self.client.env(), (self.name, &topics), String::new());
+        let env = self.client.env();
+        let chosen = (self.name, &topics);
+        let mut reason = String::new();
         let late = |reason: &str| {
             format!(
                 "The failback did not complete within {}: {reason}.\n{GOES_ON}.",

@@ -192,7 +192,8 @@ impl PoliciesArgs {
             print_error("No topic policies found. See `ottla policies create --help`.");
         } else {
             let row = |it: &TopicPolicy| {
-                let (topics, exclude) = (it.topic_patterns().join(" "), it.exclude_patterns().join(" "));
+                let topics = it.topic_patterns().join(" ");
+                let exclude = it.exclude_patterns().join(" ");
                 vec![it.name.clone(), topics, or_none(exclude), or_none(it.requirements().join("; "))]
             };
             print_table(&["POLICY", "TOPICS", "EXCLUDE", "RULES"], policies.all().iter().map(row));

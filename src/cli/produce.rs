@@ -232,10 +232,8 @@ impl ProduceArgs {
             (KeyOrValue::Value, &self.subject, self.schema_version, &self.message, has_values),
         ];
         for (part, given, version, message, _) in parts.into_iter().filter(|(.., is_present)| *is_present) {
-            let (subject, is_chosen) = (
-                given.clone().unwrap_or_else(|| part.subject(self.topic.name())),
-                given.is_some() || version.is_some(),
-            );
+            let subject = given.clone().unwrap_or_else(|| part.subject(self.topic.name()));
+            let is_chosen = given.is_some() || version.is_some();
             let Some(schema) = schemas.of_subject(&subject, version).await? else {
                 let is_last = part == KeyOrValue::Value || !has_values;
                 if is_chosen || message.is_some() || is_last && !self.json && encoder.parts[0].is_none() {

@@ -36,7 +36,8 @@ impl ProgressLine {
 
     /// Shows `figures`, which must fit on a line. Each of the `notes` is printed once, at once, and stays.
     pub(super) fn show(&mut self, now: Instant, figures: &str, notes: Vec<String>) {
-        let (command, before) = (self.command, if self.is_terminal { ERASE } else { "" });
+        let command = self.command;
+        let before = if self.is_terminal { ERASE } else { "" };
         // The pipe may be closed.
         for note in notes.iter().filter(|note| !self.notes.contains(note)) {
             let _ = writeln!(std::io::stderr(), "{before}{command}: {}", printable(note));
@@ -45,7 +46,8 @@ impl ProgressLine {
         if now >= self.due {
             let (after, pause) = if self.is_terminal { ("", Duration::ZERO) } else { ("\n", LOG_PAUSE) };
             let _ = write!(std::io::stderr(), "{before}{command}: {figures}{after}");
-            (self.due, self.is_on_terminal) = (now + pause, self.is_terminal);
+            self.due = now + pause;
+            self.is_on_terminal = self.is_terminal;
         }
     }
 }

@@ -51,7 +51,8 @@ impl ProofRequest<'_> {
             Ok(prepared) => prepared,
             Err(why) => return refuse(&why, 2),
         };
-        let (done, total) = (AtomicU64::default(), AtomicU64::new(ottla_offline::stored_bytes(self.directories)));
+        let done = AtomicU64::default();
+        let total = AtomicU64::new(ottla_offline::stored_bytes(self.directories));
         let mut outcome = None;
         let prove = async |env: &Env| {
             let search =
@@ -91,7 +92,8 @@ impl ProofRequest<'_> {
     }
 
     fn print(&self, receipt: &Receipt, searched: &SearchedPlaces) -> ExitCode {
-        let (disks, tier) = (searched.disks.as_ref(), searched.tier.as_ref());
+        let disks = searched.disks.as_ref();
+        let tier = searched.tier.as_ref();
         let proofs = || disks.into_iter().chain(tier);
         let findings: Vec<_> = proofs().flat_map(|proof| &proof.findings).collect();
         let mut unchecked = Vec::new();
@@ -143,7 +145,8 @@ fn is_empty(proof: &Proof) -> bool {
 }
 
 fn summary(proof: &Proof, place: &str, closed: &str) -> String {
-    let (places, opened) = (counted(proof.places, place), grouped(proof.opened));
+    let places = counted(proof.places, place);
+    let opened = grouped(proof.opened);
     if is_empty(proof) {
         return format!("searched {places} and found no data for the topic");
     }

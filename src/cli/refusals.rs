@@ -110,7 +110,8 @@ pub(super) fn principal(text: &str) -> Result<String, String> {
 
 fn lines_of(row: &RefusedRequest, now_ms: i64) -> Vec<String> {
     let RefusedRequest { api, error, .. } = row;
-    let (count, ago) = (counted(row.count, "time"), time_span(now_ms - row.last_ms));
+    let count = counted(row.count, "time");
+    let ago = time_span(now_ms - row.last_ms);
     let who = if row.principal.is_empty() { "unauthenticated" } else { &row.principal };
     let id = if row.client_id.is_empty() { String::new() } else { format!(", client ID {}", row.client_id) };
     let mut lines = vec![

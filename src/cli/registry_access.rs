@@ -295,7 +295,8 @@ impl RegistryAccessArgs {
 
     /// The registry that the client properties name, or else that of the cluster that they or the flags name.
     async fn of_profile(&self, env: &Env, falls_back: bool) -> Result<Option<RemoteRegistry>, String> {
-        let (properties, has_brokers) = (self.client.properties()?, !self.client.bootstrap_server.is_empty());
+        let properties = self.client.properties()?;
+        let has_brokers = !self.client.bootstrap_server.is_empty();
         if self.url.is_some() || properties.get(URL_KEY).is_some() {
             if has_brokers && self.url.is_none() {
                 return Err(properties.blame(&format!(

@@ -101,7 +101,8 @@ impl RestoreClusterArgs {
     /// The progress is shown only after the question.
     fn restore(&self, runtime: &tokio::runtime::Runtime, env: &Env, transfer: &Transfer<'_>) -> Result<(), String> {
         let brokers = self.brokers.iter().copied().map(BrokerId).collect();
-        let (cluster_id, generation) = (self.cluster_id.clone(), self.generation);
+        let cluster_id = self.cluster_id.clone();
+        let generation = self.generation;
         let skipped = self.skip_topic.iter().cloned().collect();
         let choices =
             RestoreChoices { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run || self.list };
@@ -117,7 +118,8 @@ impl RestoreClusterArgs {
             return runtime.block_on(restore.check_packs());
         }
         restore.question().map_or(Ok(()), |question| confirm(&question, self.yes))?;
-        let (progress, work) = (transfer.progress, || runtime.block_on(Box::pin(restore.carry_out())));
+        let progress = transfer.progress;
+        let work = || runtime.block_on(Box::pin(restore.carry_out()));
         let (statement, next_steps) = with_progress("restore-cluster", || progress.read(), work)?;
         self.print(&statement, &next_steps);
         Ok(())

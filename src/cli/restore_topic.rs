@@ -79,7 +79,8 @@ impl RestoreTopic {
             Ok(keys) => keys,
             Err(why) => return refuse(&format!("restore-topic: {why}"), 2),
         };
-        let (done_bytes, total_bytes) = (AtomicU64::default(), AtomicU64::default());
+        let done_bytes = AtomicU64::default();
+        let total_bytes = AtomicU64::default();
         let measure = || (done_bytes.load(Ordering::Relaxed), total_bytes.load(Ordering::Relaxed));
         let mut ended = None;
         let restore = async |env| {
@@ -114,7 +115,8 @@ impl RestoreTopic {
         for line in backup.notes.iter().chain(notes).chain(refused_groups) {
             print_error(&format!("ottla: restore-topic: {line}"));
         }
-        let (name, partitions) = (self.name(), backup.logs.len());
+        let name = self.name();
+        let partitions = backup.logs.len();
         let summary =
             format!("restored {name}: {partitions} partitions, {records} records, offsets of {groups} groups");
         match self.json {

@@ -101,7 +101,8 @@ pub(super) async fn with_imports(
         return Ok(draft);
     }
     let known = Vec::from_iter(draft.references.iter().map(|reference| reference.name.as_str()));
-    let (mut references, given) = (draft.references.clone(), draft.references.len());
+    let mut references = draft.references.clone();
+    let given = draft.references.len();
     let imported_by = |text: &str, references: &[DraftReference]| {
         let names = import_names(text);
         Vec::from_iter(references.iter().filter(|reference| names.contains(&reference.name.as_str())).cloned())

@@ -232,7 +232,8 @@ impl DraftArgs {
         if text.trim().is_empty() {
             return Err(format!("{} is empty", self.file.display()));
         }
-        let (text, references) = (text.replace("\r\n", "\n"), self.references.clone());
+        let text = text.replace("\r\n", "\n");
+        let references = self.references.clone();
         let draft = SchemaDraft { schema_type, text, references, normalize: self.normalize };
         for warning in draft.warnings() {
             warn(&format!("{}: {warning}", self.file.display()));

@@ -27,7 +27,8 @@ pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Pa
         Ok(runtime) => runtime,
         Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
     };
-    let (env, start) = (Env::real(), Start { loaded, cluster_id, announce: true });
+    let env = Env::real();
+    let start = Start { loaded, cluster_id, announce: true };
     let (ended, after) = runtime.block_on(run(&env, start, (filter, apply), seed, signals));
     if after == AfterStop::Abandon {
         flush_log();
@@ -65,7 +66,8 @@ async fn run(
         Ok(server) => server,
         Err(reason) => return (Err(reason), AfterStop::Exit),
     };
-    let (services, mut signal) = (server.services().clone(), pin!(signal));
+    let services = server.services().clone();
+    let mut signal = pin!(signal);
     services.loggers.attach(&filter, apply);
     let outcome = tokio::select! {
         biased;
@@ -92,6 +94,7 @@ async fn run(
 /// Replaces this process by a new one of the same program and arguments. Returns only if that fails.
 fn restart() -> std::io::Error {
     // This fails if the file has been replaced: a restart must not carry out an upgrade that is not due yet.
-    let (program, mut arguments) = (std::env::current_exe().unwrap_or_default(), std::env::args_os());
+    let program = std::env::current_exe().unwrap_or_default();
+    let mut arguments = std::env::args_os();
     Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec()
 }

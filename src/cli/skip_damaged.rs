@@ -55,7 +55,8 @@ impl SkipDamagedArgs {
     pub(super) fn run(self) -> ExitCode {
         run_command(async |env| {
             let client = self.client.connect(&env).await?;
-            let (topic, partition) = (self.topic.name(), self.partition);
+            let topic = self.topic.name();
+            let partition = self.partition;
             let request = SkipDamaged { topic: topic.to_owned(), partition, is_forced: self.force };
             let skipped = client.ask(Destination::Leader(topic, partition), &request).await.map_err(|error| {
                 let reason = match error {

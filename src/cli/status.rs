@@ -142,11 +142,13 @@ fn print_status(
         print_line(format_args!("{sentence}. Check progress with `ottla balance --status`."));
     }
     upgrade.and_then(UpgradeStatus::pending).iter().for_each(print_line);
-    let (topics, partitions) = (counted(status.topics, "topic"), counted(status.partitions, "partition"));
+    let topics = counted(status.topics, "topic");
+    let partitions = counted(status.partitions, "partition");
     let traffic = status
         .now
         .map(|now| format!("; {}/s in, {}/s out", byte_size(now.bytes_in as u64), byte_size(now.bytes_out as u64)));
-    let (id, traffic) = (printable(&status.cluster_id), traffic.unwrap_or_default());
+    let id = printable(&status.cluster_id);
+    let traffic = traffic.unwrap_or_default();
     print_line(format_args!("\nCluster {id}: {topics}, {partitions}{traffic}"));
     if status.source == StatusSource::Facts {
         // A dedicated controller takes no requests from clients.
@@ -206,7 +208,8 @@ fn print_nodes(status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) {
     ];
     let columns = if status.source == StatusSource::Facts { HEADINGS.len() } else { 6 };
     let row = |node: &NodeOverview| {
-        let (broker, facts) = (node.broker.as_ref(), node.facts.as_ref());
+        let broker = node.broker.as_ref();
+        let facts = node.facts.as_ref();
         let cells = [
             Some(node.id.to_string()),
             node.address.clone(),

@@ -57,7 +57,8 @@ impl TierArgs {
     pub(super) fn run(self) -> ExitCode {
         let TierVerb::Rebuild { yes, json, client: connection } = self.verb;
         run_command(async |env| {
-            let (client, cluster) = (connection.connect(&env).await?, connection.cluster_name());
+            let client = connection.connect(&env).await?;
+            let cluster = connection.cluster_name();
             confirm(
                 &format!(
                     "Rebuild the tiered storage manifest of {cluster}? Tiered topics reject writes until the \

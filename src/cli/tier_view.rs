@@ -38,8 +38,10 @@ pub(super) fn print_tier(tier: &TierOverview, topic: Option<&str>) {
 }
 
 fn print_bucket(bucket: &BucketFacts) {
-    let (place, objects) = (printable(&bucket.place), counted(bucket.objects, "object"));
-    let (bytes, dead) = (byte_size(bucket.bytes), byte_size(bucket.dead_bytes));
+    let place = printable(&bucket.place);
+    let objects = counted(bucket.objects, "object");
+    let bytes = byte_size(bucket.bytes);
+    let dead = byte_size(bucket.dead_bytes);
     let restore_point = match bucket.restore_point_age_ms {
         Some(ms) => format!("the restore point is {} old", time_span(ms)),
         None => "no restore point (snapshot of the cluster metadata) has been reported yet".into(),

@@ -210,7 +210,8 @@ impl TopicChange<'_> {
         args: &AlterTopicsArgs,
         changes: &[ConfigChange],
     ) -> Result<(), String> {
-        let (name, resource) = (&topic.name, ConfigResource::Topic(topic.name.clone()));
+        let name = &topic.name;
+        let resource = ConfigResource::Topic(topic.name.clone());
         if let Some(total) = args.partitions.filter(|total| (*total as usize) < topic.partitions.len()) {
             let has = counted(topic.partitions.len(), "partition");
             return Err(format!("--partitions {total}: topic {name} has {has}, and partitions cannot be removed"));
@@ -250,7 +251,8 @@ impl TopicChange<'_> {
     pub(super) async fn delete(&self, args: &DeleteTopicsArgs) -> Result<(), String> {
         let topics = find_all(self.client, &args.topics).await?;
         let listed = topics.iter().map(|it| format!("{} ({})", it.name, counted(it.partitions.len(), "partition")));
-        let (listed, cluster) = (Vec::from_iter(listed).join(", "), &self.cluster);
+        let listed = Vec::from_iter(listed).join(", ");
+        let cluster = &self.cluster;
         let (noun, whose) = if topics.len() == 1 { ("topic", "its") } else { ("topics", "their") };
         let planned = Vec::from_iter(topics.iter().map(|topic| PlannedChange::DeleteTopic(topic.name.clone())));
         print_warnings(&preview(self.client, &planned).await);
@@ -293,7 +295,8 @@ impl TopicChange<'_> {
             confirm(&format!("Permanently delete the records at {amount} from {}?", self.cluster), args.yes)?;
             let starts = BTreeMap::from_iter(ranges.iter().map(|(name, range)| (name.clone(), range.end)));
             let mut failures = self.client.delete_records_before(&starts).await;
-            let (failed, all) = (failures.len(), counted(ranges.len(), "partition"));
+            let failed = failures.len();
+            let all = counted(ranges.len(), "partition");
             if let Some((_, error)) = failures.pop() {
                 let hint = if error.code() == ErrorCode::PolicyViolation {
                     ". The topic must have no deletion protection (see `ottla policies`), and its cleanup.policy must \

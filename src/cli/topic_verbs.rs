@@ -101,7 +101,8 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
         );
     } else {
         let rows = topics.iter().map(|topic| {
-            let (partitions, replicas) = (topic.partitions.len().to_string(), topic.replication_factor().to_string());
+            let partitions = topic.partitions.len().to_string();
+            let replicas = topic.replication_factor().to_string();
             let size = loads.is_some().then(|| or_dash(bytes(topic).map(byte_size)));
             [topic.name.clone(), partitions, replicas, topic.health().word().into()].into_iter().chain(size).collect()
         });
@@ -118,7 +119,8 @@ async fn describe(client: &KafkaClient, topic: &TopicDescription, json: bool) {
         Some(loads) => loads.partitions.iter().map(|(index, load)| (*index, (load.start, load.end))).collect(),
         None => listed_offsets(client, topic).await,
     };
-    let (start, end) = (|index| Some(offsets.get(&index)?.0), |index| Some(offsets.get(&index)?.1));
+    let start = |index| Some(offsets.get(&index)?.0);
+    let end = |index| Some(offsets.get(&index)?.1);
     let delay = delay_overview(client, &topic.name, topic.partitions.len()).await.ok().flatten();
     if json {
         let partitions = topic.partitions.iter().map(|it| {
@@ -146,7 +148,8 @@ async fn describe(client: &KafkaClient, topic: &TopicDescription, json: bool) {
 fn print_delay(delay: &DelayOverview) {
     print_line(format!("\nDelivers to {} when records are due:", printable(&delay.target)));
     let rows = delay.partitions.iter().map(|it| {
-        let (next_due, lateness) = (it.next_due_ms.map(timestamp_text), it.lateness_ms.map(time_span));
+        let next_due = it.next_due_ms.map(timestamp_text);
+        let lateness = it.lateness_ms.map(time_span);
         vec![it.partition.to_string(), or_dash(it.waiting), or_dash(next_due), or_dash(lateness)]
     });
     print_table(&["PARTITION", "WAITING", "NEXT DUE", "LATENESS"], rows);

@@ -90,7 +90,10 @@ impl Verify {
                 print_line(finding);
             }
             let verdict = if report.is_damaged() { "damaged" } else { "sound" };
-            let (logs, batches, records, bytes) = (counts.logs, counts.batches, counts.records, counts.bytes);
+            let logs = counts.logs;
+            let batches = counts.batches;
+            let records = counts.records;
+            let bytes = counts.bytes;
             print_line(format!("{verdict}: {logs} partitions, {batches} batches, {records} records, {bytes} bytes"));
             return;
         }

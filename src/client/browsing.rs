@@ -65,7 +65,8 @@ impl KafkaClient {
             Some(time) => wanted.keys().map(|name| (name.clone(), Ok(Err(time)))).collect(),
             None => fetched(response).into_iter().map(|(name, found)| (name, found.map(Ok))).collect(),
         };
-        let (mut results, mut due) = (BTreeMap::new(), Vec::from_iter(wanted.keys().cloned()));
+        let mut results = BTreeMap::new();
+        let mut due = Vec::from_iter(wanted.keys().cloned());
         let began = self.env().now();
         loop {
             let mut pause = Duration::ZERO;
@@ -91,7 +92,8 @@ impl KafkaClient {
     /// The topics that share groups name for their dead letters, each with its groups. A group is left out if this
     /// client may not see its settings.
     pub async fn dead_letter_topics(&self) -> Result<BTreeMap<String, Vec<String>>, ClientError> {
-        let (mut groups, mut topics) = (self.list_groups().await?, BTreeMap::<_, Vec<_>>::new());
+        let mut groups = self.list_groups().await?;
+        let mut topics = BTreeMap::<_, Vec<_>>::new();
         groups.retain(|group| group.protocol_type == "share");
         for groups in groups.chunks(GROUPS_A_REQUEST) {
             let resources = groups.iter().map(|group| {

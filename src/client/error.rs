@@ -159,7 +159,8 @@ impl fmt::Display for ClientError {
                 )
             }
             ClientError::NoCommonVersion { broker, api, wanted, served: Some(served) } => {
-                let (wanted, served) = (range(wanted), range(served));
+                let wanted = range(wanted);
+                let served = range(served);
                 write!(f, "{broker} supports {} versions {served}, but this client requires {wanted}", name(api))
             }
             ClientError::Refused { broker, api, refusal } => write!(f, "{broker} rejected {}: {refusal}", name(api)),

@@ -80,7 +80,8 @@ impl FetchedBatches {
     /// fetch. `from` is the offset of this fetch; the first batch may begin before it. The error names an offset.
     pub fn data(self, from: Offset) -> Result<(Vec<(BatchHeader, Bytes)>, Offset), String> {
         let mut committed = CommittedBatches::new(self.aborted);
-        let (mut data, mut next) = (Vec::new(), from);
+        let mut data = Vec::new();
+        let mut next = from;
         for item in batches(self.records) {
             let (header, batch) = match item {
                 Ok(found) => found,
@@ -209,7 +210,8 @@ pub async fn fetch_within(
     visible: Visible,
     size: FetchSize,
 ) -> Result<Option<FetchedBatches>, ClientError> {
-    let (topic, partition) = (name.topic.as_str(), name.partition);
+    let topic = name.topic.as_str();
+    let partition = name.partition;
     let asked = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(size.bytes);
     let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
     let request = FetchRequest::default()

@@ -55,7 +55,9 @@ impl KafkaClient {
         request: impl Fn(&[PartitionName]) -> Q,
         read: impl Fn(Q::Response) -> ByPartition<T>,
     ) -> BTreeMap<PartitionName, LeaderOutcome<T>> {
-        let (mut outcomes, mut backoff, mut is_repeated) = (BTreeMap::new(), self.retries.begin(self.env()), false);
+        let mut outcomes = BTreeMap::new();
+        let mut backoff = self.retries.begin(self.env());
+        let mut is_repeated = false;
         loop {
             partitions.sort();
             let (led, mut results) = self.leaders_of(partitions).await;
@@ -88,7 +90,8 @@ impl KafkaClient {
         &self,
         partitions: Vec<PartitionName>,
     ) -> (BTreeMap<BrokerAddress, Vec<PartitionName>>, Vec<(PartitionName, Result<T, ClientError>)>) {
-        let (mut led, mut failed) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let mut led = BTreeMap::<_, Vec<_>>::new();
+        let mut failed = Vec::new();
         for name in partitions {
             match self
                 .routes

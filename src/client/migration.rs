@@ -46,7 +46,8 @@ pub async fn denied_topics(client: &KafkaClient, stored: &[&str]) -> Result<Vec<
 
 /// The topics that have replicas on the brokers' disks, whether or not the client may describe them.
 pub async fn stored_topics(client: &KafkaClient) -> Result<BTreeSet<String>, ClientError> {
-    let (brokers, mut topics) = (client.describe_cluster().await?.brokers, BTreeSet::new());
+    let brokers = client.describe_cluster().await?.brokers;
+    let mut topics = BTreeSet::new();
     let asked: Vec<_> = brokers.iter().map(|broker| client.replica_sizes(broker.id)).collect();
     for sizes in join_all(asked).await {
         topics.extend(sizes?.into_keys().map(|name| name.topic));

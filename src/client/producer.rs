@@ -89,7 +89,8 @@ impl ProducerNumbering {
         topic: &str,
         batches: &BTreeMap<PartitionIndex, Bytes>,
     ) -> Result<BTreeMap<PartitionIndex, Result<AcknowledgedBatch, ClientError>>, ClientError> {
-        let (mut outcomes, mut unknown) = (BTreeMap::new(), BTreeMap::new());
+        let mut outcomes = BTreeMap::new();
+        let mut unknown = BTreeMap::new();
         for (name, outcome) in self.send_once(client, topic, batches).await? {
             if !outcome.is_repeated && outcome.result.as_ref().is_err_and(|error| is_fault_of_sequence(error.code())) {
                 unknown.insert(name.partition, batches[&name.partition].clone());

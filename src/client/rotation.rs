@@ -26,7 +26,8 @@ impl KafkaClient {
     pub async fn rotating(&self) -> Result<KafkaClient, ClientError> {
         let live = self.metadata(Some(&[])).await?.brokers;
         let live = live.iter().map(|broker| Some(advertised(broker.node_id.0, &broker.host, broker.port)));
-        let (usual, turns) = (Arc::clone(&self.routes), std::iter::once(None).chain(live).collect());
+        let usual = Arc::clone(&self.routes);
+        let turns = std::iter::once(None).chain(live).collect();
         Ok(KafkaClient { routes: Arc::new(BrokerRotation { usual, turns, failures: 0.into() }), ..self.clone() })
     }
 }

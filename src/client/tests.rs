@@ -53,7 +53,8 @@ type SharedCluster = Arc<Mutex<ScriptedCluster>>;
 impl ScriptedCluster {
     /// The body of the response; `None` closes the connection.
     fn respond(&mut self, node: i32, head: &RequestHead, mut body: Bytes) -> Option<BytesMut> {
-        let (version, mut out) = (head.version, BytesMut::new());
+        let version = head.version;
+        let mut out = BytesMut::new();
         let name = schema::api_name(head.api_key).unwrap();
         self.requests.push(format!("b{node} {name} {version}"));
         let version_max = |key| self.versions_max.get(&key).copied().unwrap_or(13);
@@ -87,8 +88,8 @@ impl ScriptedCluster {
             _ => {
                 let mut code = unless_leader(ErrorCode::NotLeaderOrFollower).max(self.refusal);
                 if self.producers_to_forget > 0 {
-                    (code, self.producers_to_forget) =
-                        (ErrorCode::UnknownProducerId.code(), self.producers_to_forget - 1);
+                    code = ErrorCode::UnknownProducerId.code();
+                    self.producers_to_forget = self.producers_to_forget - 1;
                 }
                 self.produce(code, &ProduceRequest::decode(&mut body, version).unwrap())?.encode(&mut out, version)
             }
@@ -146,7 +147,8 @@ async fn start() -> (SharedCluster, KafkaClient, MemoryNetwork) {
     let network = MemoryNetwork::new();
     let cluster = Arc::new(Mutex::new(ScriptedCluster { leader: 1, ..ScriptedCluster::default() }));
     for node in [1, 2] {
-        let (env, cluster) = (Env::simulated(1, 0, network.host(&format!("b{node}"))), cluster.clone());
+        let env = Env::simulated(1, 0, network.host(&format!("b{node}")));
+        let cluster = cluster.clone();
         let listener = env.net().bind("", 1).await.unwrap();
         env.clone().spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {

@@ -193,7 +193,8 @@ impl TopicReader {
         let env = self.client.env();
         if self.watch_at.take_if(|at| *at <= env.now()).is_some() {
             let read = || TopicInterest::Listed(self.places.keys().map(|name| name.topic.clone()).collect());
-            let (client, topics) = (self.client.clone(), self.growth.clone().unwrap_or_else(read));
+            let client = self.client.clone();
+            let topics = self.growth.clone().unwrap_or_else(read);
             let watch = async move { client.metadata(topics.names().as_deref()).await.map(Box::new) };
             self.requests.push(env.spawn(async move { ReaderReply::Metadata(watch.await) }));
         }
@@ -215,7 +216,8 @@ impl TopicReader {
         replies: Vec<(PartitionName, Offset, Result<PartitionReply, ClientError>)>,
     ) -> Result<(), ClientError> {
         self.busy.remove(leader);
-        let (mut runs, now) = (Vec::new(), self.client.env().now());
+        let mut runs = Vec::new();
+        let now = self.client.env().now();
         for (name, from, reply) in replies {
             let is_current = |place: &&mut ReadPlace| place.range.next == from && place.leader.as_ref() == Some(leader);
             let Some(place) = self.places.get_mut(&name).filter(is_current) else { continue };
@@ -225,7 +227,8 @@ impl TopicReader {
                         code: ErrorCode::CorruptMessage,
                         why: format!("{name}, {why}"),
                     })?;
-                    (place.range.next, place.trouble) = (next, None);
+                    place.range.next = next;
+                    place.trouble = None;
                     if !batches.is_empty() {
                         let offsets = from..place.range.end.unwrap_or(Offset::MAX);
                         runs.push(FetchedRun { source: name.clone(), batches, offsets });
@@ -256,7 +259,8 @@ impl TopicReader {
 
     /// Takes leaders and new partitions from a response.
     fn watched(&mut self, response: Result<Box<MetadataResponse>, ClientError>) -> Result<(), ClientError> {
-        let (now, mut interval) = (self.client.env().now(), WATCH_INTERVAL);
+        let now = self.client.env().now();
+        let mut interval = WATCH_INTERVAL;
         match response {
             Ok(response) => {
                 let brokers = response.brokers.iter();
@@ -286,7 +290,8 @@ impl TopicReader {
         topic: &MetadataResponseTopic,
         brokers: &BTreeMap<i32, BrokerAddress>,
     ) -> Result<(), ClientError> {
-        let (name, now) = (topic.name.as_ref().map_or("", |name| name.as_str()), self.client.env().now());
+        let name = topic.name.as_ref().map_or("", |name| name.as_str());
+        let now = self.client.env().now();
         let all = PartitionName::new(name, 0)..=PartitionName::new(name, i32::MAX);
         let grows = self.growth.as_ref().is_some_and(|growth| growth.includes(name, topic.is_internal));
         let first = self.places.range(all.clone()).next();
@@ -294,7 +299,8 @@ impl TopicReader {
             return Ok(());
         }
         let has_end = first.is_some_and(|(_, place)| place.range.end.is_some());
-        let (code, id) = (ErrorCode::from_code(topic.error_code), topic.topic_id.as_u128());
+        let code = ErrorCode::from_code(topic.error_code);
+        let id = topic.topic_id.as_u128();
         if topic.error_code != 0 && !is_retriable(code) {
             return Err(ClientError::Unavailable { code, why: format!("{name}: {code}") });
         }
@@ -345,7 +351,8 @@ impl ReadPlace {
     /// The partition rests until metadata names its leader again.
     fn fail(&mut self, now: Instant, error: ClientError) {
         let since = self.trouble.as_ref().map_or(now, |(since, _)| *since);
-        (self.leader, self.trouble) = (None, Some((since, error)));
+        self.leader = None;
+        self.trouble = Some((since, error));
     }
 }
 

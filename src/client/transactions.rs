@@ -63,8 +63,8 @@ impl TransactionalProducer {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(&id).into()))
             .with_transaction_timeout_ms(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX));
-        let (patient, to) =
-            (client.with_retries(UNTIL_STABLE), Destination::Coordinator(CoordinatorType::Transaction, &id));
+        let patient = client.with_retries(UNTIL_STABLE);
+        let to = Destination::Coordinator(CoordinatorType::Transaction, &id);
         let begun = patient.call(to, 2..=4, &request, |response| {
             Refusal::check(response.error_code, format_args!("transactional ID {id}"))?;
             Ok(ProducerIdentity { id: response.producer_id.0, epoch: response.producer_epoch })
@@ -152,8 +152,8 @@ impl TransactionalProducer {
             .with_topics(vec![topic.with_partitions(vec![partition])]);
         let to = Destination::Coordinator(CoordinatorType::Group, group);
         let committed = self.client.call(to, 2..=3, &request, |response| {
-            let (subject, found) =
-                (format!("group {group}"), response.topics.iter().flat_map(|it| &it.partitions).next());
+            let subject = format!("group {group}");
+            let found = response.topics.iter().flat_map(|it| &it.partitions).next();
             Refusal::check(found.ok_or_else(|| Refusal::missing(&subject))?.error_code, subject)
         });
         committed.await
@@ -190,7 +190,8 @@ pub async fn end_of_epoch(
     let partition = OffsetForLeaderPartition::default().with_partition(name.partition).with_leader_epoch(epoch);
     let topic = OffsetForLeaderTopic::default().with_topic(text(&name.topic).into()).with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
-    let (client, to) = (client.with_retries(UNTIL_STABLE), Destination::Leader(&name.topic, name.partition));
+    let client = client.with_retries(UNTIL_STABLE);
+    let to = Destination::Leader(&name.topic, name.partition);
     let found = client.call(to, 3..=4, &request, |response| {
         let found =
             response.topics.iter().flat_map(|it| &it.partitions).next().ok_or_else(|| Refusal::missing(name))?;

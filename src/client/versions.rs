@@ -95,7 +95,8 @@ impl Negotiator {
         let served = self.served(broker, timeout).await?.get(&INQUIRY_API).cloned();
         if !served.as_ref().is_some_and(|served| served.contains(&0)) {
             self.served.lock().remove(&broker.address);
-            let (broker, api) = (broker.clone(), INQUIRY_API);
+            let broker = broker.clone();
+            let api = INQUIRY_API;
             return Err(ClientError::NoCommonVersion { broker, api, wanted: 0..=0, served });
         }
         self.send_encoded(broker, EncodedRequest { api_key: INQUIRY_API, version: 0, body }, timeout).await

@@ -215,7 +215,8 @@ impl Image<'_> {
         let names = names.or_else(|| passwords.as_ref().map(|_| "user".into())).map(list).unwrap_or_default();
         let passwords = passwords.map(list).unwrap_or_default();
         if names.len() != passwords.len() {
-            let (names, passwords) = (names.len(), passwords.len());
+            let names = names.len();
+            let passwords = passwords.len();
             return Err(format!(
                 "KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS must have the same number of entries, but the first has \
                  {names} and the second has {passwords}"

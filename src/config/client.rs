@@ -47,7 +47,8 @@ impl ClientSettings {
     /// Takes values as they are: no placeholder is resolved, and no option of Java counts.
     pub fn of(values: &BTreeMap<String, String>) -> Result<ClientSettings, String> {
         let word = |key: &str, default: &str| values.get(key).map_or(default, |text| trim(text)).to_uppercase();
-        let (protocol, mechanism) = (word("security.protocol", "PLAINTEXT"), word("sasl.mechanism", "GSSAPI"));
+        let protocol = word("security.protocol", "PLAINTEXT");
+        let mechanism = word("sasl.mechanism", "GSSAPI");
         let protocol = SecurityProtocol::from_name(&protocol).ok_or_else(|| {
             format!("security.protocol={protocol}: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
         })?;

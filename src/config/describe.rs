@@ -88,7 +88,8 @@ impl Config {
         let text = match name {
             // Tools ask this key whether topics can be tiered.
             "remote.log.storage.system.enable" if self.has_tier() => {
-                let (value, source) = (Some("true".to_owned()), SettingSource::File.code());
+                let value = Some("true".to_owned());
+                let source = SettingSource::File.code();
                 synonyms.retain(|synonym| synonym.source != source);
                 synonyms.insert(0, Synonym { name: name.to_owned(), value: value.clone(), source });
                 value

@@ -144,7 +144,8 @@ impl Config {
 
 /// Only data directories can be cordoned.
 fn check_cordoned(next: &Config) -> Result<(), String> {
-    let (cordoned, known) = (&next.broker().cordoned_log_dirs, &next.broker().log_dirs);
+    let cordoned = &next.broker().cordoned_log_dirs;
+    let known = &next.broker().log_dirs;
     let Some(unknown) = cordoned.iter().find(|path| *path != "*" && !known.contains(path)) else { return Ok(()) };
     Err(wrapped(&format!(
         "Invalid value [{}] for configuration cordoned.log.dirs: Invalid entry in cordoned.log.dirs: {unknown}. All \
@@ -217,7 +218,8 @@ mod tests {
             ("listener.name.a.sasl.oauthbearer.assertion.file", "/etc/ottla/server.properties"),
             ("listener.name.a.plain.sasl.jaas.config", "Module required user_admin=\"${file:/secrets:admin}\";"),
         ] {
-            let (fixed, values) = (config(&[]), map(&[(key, text)]));
+            let fixed = config(&[]);
+            let values = map(&[(key, text)]);
             assert!(fixed.check_broker_dynamic(DynamicScope::Broker, &values).unwrap_err().starts_with(key));
             assert_eq!(fixed.with_dynamic(&map(&[]), &values).text(key), None);
         }

@@ -24,8 +24,11 @@ mod tests {
 
     #[test]
     fn a_topic_beats_the_default_and_internal_topics_follow_the_root_key() {
-        let (on, off) = (map(&[("ottla.encrypt", " TRUE ")]), map(&[("ottla.encrypt", "false")]));
-        let (rootless, rooted, all) = (config(&[]), config(&[ROOT]), config(&[ROOT, ("ottla.encrypt", "true")]));
+        let on = map(&[("ottla.encrypt", " TRUE ")]);
+        let off = map(&[("ottla.encrypt", "false")]);
+        let rootless = config(&[]);
+        let rooted = config(&[ROOT]);
+        let all = config(&[ROOT, ("ottla.encrypt", "true")]);
         assert!(!rooted.encrypts("t", &map(&[])) && rooted.encrypts("t", &on));
         assert!(all.encrypts("t", &map(&[])) && !all.encrypts("t", &off));
         assert!(rootless.encrypts("t", &on), "another node has accepted it");

@@ -132,7 +132,8 @@ impl Config {
         }
         let mut group = self.unbounded_group(overrides);
         for bound in BOUNDS.iter().filter(|bound| overrides.contains_key(bound.key)) {
-            let (key, value) = (bound.key, *(bound.value)(&mut group));
+            let key = bound.key;
+            let value = *(bound.value)(&mut group);
             let of_broker = |limit: Option<Limit>| limit.map(|limit| limit(self.broker()));
             match (of_broker(bound.least), of_broker(bound.most)) {
                 (Some(least), Some(most)) if !(least..=most).contains(&value) => {
@@ -153,7 +154,8 @@ impl Config {
             ("share", group.share_session_timeout_ms, group.share_heartbeat_interval_ms),
             ("streams", group.streams_session_timeout_ms, group.streams_heartbeat_interval_ms),
         ] {
-            let (session, heartbeat) = (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
+            let session = format!("{kind}.session.timeout.ms");
+            let heartbeat = format!("{kind}.heartbeat.interval.ms");
             let is_set = overrides.contains_key(&session) || overrides.contains_key(&heartbeat);
             if is_set && session_ms <= heartbeat_ms {
                 return Err(format!("{session} must be greater than {heartbeat}"));

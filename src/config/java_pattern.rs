@@ -33,7 +33,8 @@ impl JavaPattern {
     fn compile(pattern: &str, compile: &dyn Fn(&str) -> Result<Regex, String>) -> Result<JavaPattern, String> {
         let mut syntax = JavaSyntax { left: pattern.chars().peekable(), text: String::new(), depth: 0 };
         let flags = syntax.run()?;
-        let (anywhere, whole) = (compile(&syntax.text)?, compile(&format!(r"\A(?:{})\z", syntax.text))?);
+        let anywhere = compile(&syntax.text)?;
+        let whole = compile(&format!(r"\A(?:{})\z", syntax.text))?;
         Ok(JavaPattern { anywhere, whole, folds_ascii: flags.contains('i') && !flags.contains('u') })
     }
 
@@ -62,7 +63,9 @@ impl JavaPattern {
     }
 
     fn replace(&self, text: &str, replacement: &[Replacement], repeats: bool) -> Option<String> {
-        let (mut replaced, mut copied, mut from) = (String::new(), 0, 0);
+        let mut replaced = String::new();
+        let mut copied = 0;
+        let mut from = 0;
         while from <= text.len() {
             let Some(found) = self.anywhere.captures_from_pos(text, from).ok()? else { break };
             let range = found.get(0)?.range();
@@ -74,7 +77,8 @@ impl JavaPattern {
                 }
             }
             let step = if range.is_empty() { text[range.end..].chars().next().map_or(1, char::len_utf8) } else { 0 };
-            (copied, from) = (range.end, if repeats { range.end + step } else { usize::MAX });
+            copied = range.end;
+            from = if repeats { range.end + step } else { usize::MAX };
         }
         Some(replaced + &text[copied..])
     }

@@ -338,7 +338,8 @@ impl Config {
 
     /// Other layers, weakest first, with what was found at the start.
     pub(super) fn with_layers(&self, layers: Vec<Layer>) -> Config {
-        let (listeners, found) = (self.listeners.clone(), self.found.clone());
+        let listeners = self.listeners.clone();
+        let found = self.found.clone();
         let (broker, later) = typed_settings(&layers);
         Config { broker, later, layers, listeners, found }
     }
@@ -407,7 +408,8 @@ impl FoundAtStart {
         machine: Machine,
         warnings: &mut Vec<String>,
     ) -> Result<FoundAtStart, String> {
-        let (mut java, written) = (JavaOptions::of(environment), effective(layers));
+        let mut java = JavaOptions::of(environment);
+        let written = effective(layers);
         let mut providers = Providers::new(&written, environment, machine)?;
         let derived = bitnami::derive(environment, &written, java.login_file().is_some(), &machine)?;
         derived.login_file.into_iter().for_each(|path| java.set_login_file(path));
@@ -552,7 +554,8 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
     for layer in layers {
         effective.extend(layer.values.iter().map(|(name, text)| (name.as_str(), (text.as_str(), layer.source))));
     }
-    let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut warnings = Vec::new();
     for (name, (text, source)) in effective {
         let Some(row) = broker_row(name) else {
             if is_provider_key(name) {

@@ -43,7 +43,8 @@ pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, Str
 
 /// The value that `text` has behind the `=` of a file. Unlike there, a line end without a backslash stays in it.
 pub(super) fn value_of(text: &str) -> Result<String, String> {
-    let (mut joined, mut is_continued) = (String::new(), false);
+    let mut joined = String::new();
+    let mut is_continued = false;
     for line in text.split_inclusive('\n') {
         let line = if is_continued { line.trim_start_matches(is_blank) } else { line };
         let kept = continued(line.trim_end_matches(['\r', '\n']));

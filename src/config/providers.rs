@@ -149,7 +149,8 @@ impl Providers {
     }
 
     fn resolved(&self, text: &str, objects: &mut ReadObjects) -> Result<String, String> {
-        let (mut resolved, mut rest) = (String::new(), text);
+        let mut resolved = String::new();
+        let mut rest = text;
         while let Some((before, behind)) = rest.split_once("${") {
             resolved.push_str(before);
             let Some((placeholder, after)) = behind.split_once('}') else {
@@ -239,7 +240,8 @@ mod tests {
 
     fn load(settings: &[(&str, &str)]) -> Result<Config, String> {
         let provider = "org.apache.kafka.common.config.provider.";
-        let (file, dir) = (format!("{provider}FileConfigProvider"), format!("{provider}DirectoryConfigProvider"));
+        let file = format!("{provider}FileConfigProvider");
+        let dir = format!("{provider}DirectoryConfigProvider");
         let env = format!("{provider}EnvVarConfigProvider");
         let providers = [
             ("config.providers", "file,dir,env"),

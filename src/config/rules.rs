@@ -167,10 +167,12 @@ pub fn duration_ms(text: &str) -> Option<i64> {
 
 /// Adds up numbers, each with one of `units` in their order, in milliseconds; only seconds may have a fraction.
 fn parts(mut text: &str, units: &str) -> Option<i64> {
-    let (mut least, mut sum_ms) = (0, 0_i64);
+    let mut least = 0;
+    let mut sum_ms = 0_i64;
     while !text.is_empty() {
         let end = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, unit) = (&text[..end], text[end..].chars().next()?);
+        let number = &text[..end];
+        let unit = text[end..].chars().next()?;
         let place = units.find(unit).filter(|place| *place >= least)?;
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         let fractional = number.contains('.');

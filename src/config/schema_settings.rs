@@ -44,7 +44,8 @@ impl HttpAddress {
             Some(_) => return None,
         };
         let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
-        let (host, port) = (host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?);
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let port = port.parse().ok()?;
         (!host.contains([',', '/', ' '])).then_some(HttpAddress { is_encrypted, host, port })
     }
 }
@@ -54,7 +55,8 @@ impl PublicUrl {
     pub fn parse(text: &str) -> Option<PublicUrl> {
         let (scheme, rest) = text.trim_end_matches('/').split_once("://")?;
         let (host, prefix) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (scheme, host) = (scheme.to_ascii_lowercase(), host.to_ascii_lowercase());
+        let scheme = scheme.to_ascii_lowercase();
+        let host = host.to_ascii_lowercase();
         let own_port = [("http", ":80"), ("https", ":443")].iter().find(|(name, _)| *name == scheme)?.1;
         let host = host.strip_suffix(own_port).unwrap_or(&host);
         let has_only = |text: &str, signs: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));

@@ -163,7 +163,8 @@ fn every_spelling_and_every_source_give_the_same_value() {
 fn a_listener_has_the_same_value_as_the_broker() {
     let plain = in_force(Sources::default()).unwrap();
     for row in BROKER_ROWS.iter().filter(|row| row.name.starts_with("ssl.") || row.name.starts_with("sasl.")) {
-        let (text, key) = (sample(row), format!("listener.name.plaintext.{}", row.name));
+        let text = sample(row);
+        let key = format!("listener.name.plaintext.{}", row.name);
         let expected = typed(in_force(SOURCES[0].1(row.name, &text)).unwrap().broker());
         for spelling in spellings(row, &text) {
             let values = BTreeMap::from([(key.clone(), spelling.clone())]);

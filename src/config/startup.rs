@@ -62,7 +62,8 @@ fn logs(broker: &BrokerSettings) -> Vec<Demand> {
     let jitter_ms = broker.log_roll_jitter_ms.unwrap_or(hours(broker.log_roll_jitter_hours));
     let retention_minutes = broker.log_retention_minutes.map(|minutes| i64::from(minutes) * MINUTE_MS);
     let retention_ms = broker.log_retention_ms.or(retention_minutes).unwrap_or(hours(broker.log_retention_hours));
-    let (least_lag, most_lag) = (broker.log_cleaner_min_compaction_lag_ms, broker.log_cleaner_max_compaction_lag_ms);
+    let least_lag = broker.log_cleaner_min_compaction_lag_ms;
+    let most_lag = broker.log_cleaner_max_compaction_lag_ms;
     let threads = i64::from(broker.log_cleaner_threads);
     let per_thread = broker.log_cleaner_dedupe_buffer_size.checked_div(threads);
     let dedupe = "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.";
@@ -98,7 +99,8 @@ fn network(broker: &BrokerSettings) -> Vec<Demand> {
     let queued = broker.queued_max_request_bytes;
     let request = i64::from(broker.socket_request_max_bytes);
     let no_overrides = broker.max_connections_per_ip_overrides.is_empty();
-    let (delay_ms, idle_ms) = (broker.connection_failed_authentication_delay_ms, broker.connections_max_idle_ms);
+    let delay_ms = broker.connection_failed_authentication_delay_ms;
+    let idle_ms = broker.connections_max_idle_ms;
     let overrides = "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is \
                      set.";
     let delay = format!(

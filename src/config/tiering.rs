@@ -111,7 +111,8 @@ impl TierLimits {
     }
 
     fn check_lag(&self) -> Result<(), String> {
-        let (unit, local) = (self.unit, self.local());
+        let unit = self.unit;
+        let local = self.local();
         if local < 0 || self.lag <= local {
             return Ok(());
         }

@@ -41,7 +41,8 @@ impl Config {
                 row.parse(row.name, text)?;
             }
         }
-        let (least_ms, most_ms) = (topic.min_compaction_lag_ms, topic.max_compaction_lag_ms);
+        let least_ms = topic.min_compaction_lag_ms;
+        let most_ms = topic.max_compaction_lag_ms;
         if least_ms > most_ms {
             return Err(lag_conflict(least_ms, most_ms));
         }
@@ -56,9 +57,12 @@ impl Config {
     pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let listed = TOPIC_ROWS.iter().filter(|row| !row.is_hidden || overrides.contains_key(row.name));
         let foreign = overrides.iter().filter(|(name, _)| foreign_topics::is_foreign(name)).map(|(name, value)| {
-            let (name, value, source) = (name.clone(), Some(value.clone()), SettingSource::Topic.code());
+            let name = name.clone();
+            let value = Some(value.clone());
+            let source = SettingSource::Topic.code();
             let synonyms = vec![Synonym { name: name.clone(), value: value.clone(), source }];
-            let (kind, documentation) = (SettingType::String.code(), "Accepted for compatibility; has no effect.");
+            let kind = SettingType::String.code();
+            let documentation = "Accepted for compatibility; has no effect.";
             Described { name, value, read_only: false, source, sensitive: false, kind, documentation, synonyms }
         });
         listed.map(|row| self.describe_own(row, overrides, SettingSource::Topic)).chain(foreign).collect()

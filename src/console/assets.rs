@@ -18,11 +18,13 @@ const FILES: [(&str, &str, &str); 3] = [
 
 /// Changes with the files, so that a browser may keep them for ever (FNV-1a).
 const EDITION: u32 = {
-    let (mut hash, mut file) = (0x811c_9dc5_u32, 0);
+    let mut hash = 0x811c_9dc5_u32;
+    let mut file = 0;
     while file < FILES.len() {
         let mut bytes = FILES[file].2.as_bytes();
         while let [byte, rest @ ..] = bytes {
-            (hash, bytes) = ((hash ^ *byte as u32).wrapping_mul(0x0100_0193), rest);
+            hash = (hash ^ *byte as u32).wrapping_mul(0x0100_0193);
+            bytes = rest;
         }
         file += 1;
     }

@@ -148,7 +148,8 @@ fn while_logged_in<T: Send>(caller: Caller, items: impl Stream<Item = T>) -> imp
 
 /// A failure is logged too, because a part of its change may be made. Its sentence may quote what was typed.
 fn log_form(request: &SiteRequest, caller: &Caller, outcome: &PageOutcome) {
-    let (principal, host) = (caller.name(), caller.host());
+    let principal = caller.name();
+    let host = caller.host();
     let page = format!("{:.1000}", Link::of_request("/", request).to_string());
     let outcome = match outcome {
         Ok(PageAnswer::Done { notice, .. }) => format!("{notice:.1000}"),

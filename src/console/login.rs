@@ -64,7 +64,8 @@ async fn log_in(request: &mut SiteRequest, next: &str) -> WebResponse {
         Ok(form) => form,
         Err(refused) => return page(request, next, "", Some(&refused)),
     };
-    let (visitor, user) = (&request.caller, form.get("username").unwrap_or_default().trim());
+    let visitor = &request.caller;
+    let user = form.get("username").unwrap_or_default().trim();
     let (begun, why) = match form.get("token") {
         Some(token) => (visitor.log_in_by_token(token.trim()).await, "Invalid or expired token"),
         None => {
@@ -89,7 +90,8 @@ fn leave(request: &SiteRequest, there: &str, label: &str) -> WebResponse {
 }
 
 fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError>) -> WebResponse {
-    let (ways, root) = (request.caller.login_ways(), &request.caller.root);
+    let ways = request.caller.login_ways();
+    let root = &request.caller.root;
     let to = |path: &str| Link::new(root, &[path]).with("next", next);
     let body: Markup = html! {
         main.gate { div.card {

@@ -44,7 +44,8 @@ fn rewritten(topic: &str, key: &[u8], value: &[u8]) -> Result<Option<(Bytes, Opt
 fn every_record_of_kafka_is_read_and_written_alike() {
     for line in include_str!("golden/kafka-records.golden").lines() {
         let [topic, class, kind, key, value] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
-        let (key, value) = (bytes(key), bytes(value));
+        let key = bytes(key);
+        let value = bytes(value);
         let Some(written) = rewritten(topic, &key, &value).unwrap_or_else(|why| panic!("{line}: {why}")) else {
             assert_eq!(class, "ConsumerGroupPartitionMetadataValue", "only Kafka 4.0 wrote it, and it is skipped");
             continue;

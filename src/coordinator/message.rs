@@ -96,7 +96,8 @@ pub trait RecordValue: MessageField {
         if !(0..=Self::VERSION_MAX).contains(&version) {
             return Err(format!("unknown value version {version}"));
         }
-        (message.version, message.is_flexible) = (version, version >= Self::VERSION_FLEXIBLE);
+        message.version = version;
+        message.is_flexible = version >= Self::VERSION_FLEXIBLE;
         let mut value = Self::read(&mut message, "value")?;
         message.end()?;
         value.complete();
@@ -158,7 +159,8 @@ impl MessageWriter {
         }
         self.varint(fields.len() as u32);
         for (tag, write) in fields {
-            let (bytes, version) = (BytesMut::new(), self.version);
+            let bytes = BytesMut::new();
+            let version = self.version;
             let mut field = MessageWriter { bytes, version, is_flexible: true };
             write(&mut field);
             self.varint(*tag);

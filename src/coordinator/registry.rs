@@ -135,7 +135,8 @@ type LeadershipListener = Box<dyn Fn(PartitionIndex, Option<Arc<dyn Journal>>) +
 
 impl Coordinators {
     pub fn add<S: Shard>(&mut self, shards: &Shards<S>) {
-        let (topic, shards) = (shards.options.topic, shards.clone());
+        let topic = shards.options.topic;
+        let shards = shards.clone();
         let listener = move |partition, journal| match journal {
             Some(journal) => shards.start(partition, journal),
             None => shards.stop(partition),
@@ -210,7 +211,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_coordinator_follows_the_leadership_of_its_own_topic() {
-        let (toys, games) = (shards_of("__toys"), shards_of("__games"));
+        let toys = shards_of("__toys");
+        let games = shards_of("__games");
         let mut coordinators = Coordinators::default();
         coordinators.add(&toys);
         coordinators.add(&games);

@@ -135,7 +135,8 @@ impl ShardContext {
 
     /// Calls `decide` with the time, the image and the settings of this moment.
     fn in_context<T>(&self, decide: impl FnOnce(&DecisionContext<'_>) -> T) -> T {
-        let (image, config) = ((self.options.images)(), self.options.config.load());
+        let image = (self.options.images)();
+        let config = self.options.config.load();
         decide(&DecisionContext { now: self.env().wall_ms(), image: &image, config: &config })
     }
 }
@@ -258,8 +259,11 @@ struct CommitWait {
 
 impl<'a, S: Shard> ServingShard<'a, S> {
     fn new(context: &'a ShardContext, shard: S) -> ServingShard<'a, S> {
-        let (appended, committed) = (context.journal.log_end(), context.journal.log_start());
-        let (timers, replies, parked) = (Timers::default(), BTreeMap::new(), VecDeque::new());
+        let appended = context.journal.log_end();
+        let committed = context.journal.log_start();
+        let timers = Timers::default();
+        let replies = BTreeMap::new();
+        let parked = VecDeque::new();
         ServingShard {
             context,
             shard,
@@ -441,7 +445,8 @@ impl<'a, S: Shard> ServingShard<'a, S> {
     }
 
     fn change_timers(&mut self, changes: Vec<TimerChange<S::Timer>>) {
-        let (wall_ms, now) = (self.context.env().wall_ms(), self.context.env().now());
+        let wall_ms = self.context.env().wall_ms();
+        let now = self.context.env().now();
         for change in changes {
             match change {
                 TimerChange::Set(timer, deadline_ms) => self.timers.set(timer, instant_at(deadline_ms, wall_ms, now)),
@@ -536,7 +541,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_commit_that_takes_too_long_is_refused() {
-        let (env, journal) = (env(), MemoryJournal::new());
+        let env = env();
+        let journal = MemoryJournal::new();
         let shard = start(&env, &journal);
         let first = shard.send(put("a", "1"));
         settle().await;
@@ -569,7 +575,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_reloaded_shard_has_the_state_of_the_live_one() {
-        let (env, journal) = (env(), MemoryJournal::committing());
+        let env = env();
+        let journal = MemoryJournal::committing();
         let live = start(&env, &journal);
         for (word, meaning) in [("a", "1"), ("b", "2"), ("a", "3"), ("c", "until 1700000000500")] {
             assert_eq!(live.send(put(word, meaning)).await, Ok(None));
@@ -645,7 +652,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn timers_fire_once_they_are_due() {
-        let (env, journal) = (env(), MemoryJournal::committing());
+        let env = env();
+        let journal = MemoryJournal::committing();
         let shard = start(&env, &journal);
         assert_eq!(shard.send(put("kept", "until 1700000000100")).await, Ok(None));
         assert_eq!(shard.send(put("kept", "for good")).await, Ok(None));
@@ -667,7 +675,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn timers_are_set_again_after_a_load() {
-        let (env, journal) = (env(), MemoryJournal::committing());
+        let env = env();
+        let journal = MemoryJournal::committing();
         journal.write(batch(None, &[("a", Some("until 1700000000700"))]));
         let shard = start(&env, &journal);
         settle().await;
@@ -677,7 +686,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn markers_are_written_in_the_order_of_the_mailbox() {
-        let (env, journal) = (env(), MemoryJournal::new());
+        let env = env();
+        let journal = MemoryJournal::new();
         let shard = start(&env, &journal);
         let first = shard.send(put_in(7, "a", "1"));
         let second = shard.send(put_in(8, "b", "2"));
@@ -706,7 +716,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_open_transaction_is_loaded_as_it_was_live() {
-        let (env, journal) = (env(), MemoryJournal::committing());
+        let env = env();
+        let journal = MemoryJournal::committing();
         let shard = start(&env, &journal);
         assert_eq!(shard.send(put("a", "1")).await, Ok(None));
         assert_eq!(shard.send(put_in(7, "a", "2")).await, Ok(None));
@@ -744,7 +755,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_machine_that_panics_is_loaded_again() {
-        let (env, journal) = (env(), MemoryJournal::committing());
+        let env = env();
+        let journal = MemoryJournal::committing();
         let shard = start(&env, &journal);
         assert_eq!(shard.send(put("a", "1")).await, Ok(None));
         assert_eq!(shard.send(ToyRequest::Break).await, Err(ErrorCode::NotCoordinator));

@@ -13,7 +13,8 @@ impl<'a> ScriptLine<'a> {
     pub fn of(line: &'a str) -> ScriptLine<'a> {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap_or("");
-        let (mut plain, mut named) = (Vec::new(), BTreeMap::new());
+        let mut plain = Vec::new();
+        let mut named = BTreeMap::new();
         for word in words {
             match word.split_once('=') {
                 Some((name, value)) => {

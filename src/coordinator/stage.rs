@@ -191,7 +191,8 @@ fn replay<S: Shard>(shard: &mut S, offset: Offset, entered: &Entered<S::Record>)
 pub fn check_script<S: Scripted>(name: &str) {
     let path = format!("{}/{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"), S::FOLDER);
     let script = std::fs::read_to_string(&path).expect("a script");
-    let (mut stage, mut actual) = (Stage::<S>::new(), String::new());
+    let mut stage = Stage::<S>::new();
+    let mut actual = String::new();
     for line in script.lines().filter(|line| !line.starts_with("  ")) {
         let _ = writeln!(actual, "{line}");
         for said in stage.play(line) {

@@ -274,7 +274,8 @@ impl Journal for MemoryJournal {
 
     /// One batch at a time, so that a load takes several reads, and none that is not committed: it need not be on disk.
     fn read(&self, from: Offset, _max_bytes: usize) -> BoxFuture<'static, Result<Bytes, ErrorCode>> {
-        let (batches, committed) = (self.batches.lock().clone(), *self.commit_point.borrow());
+        let batches = self.batches.lock().clone();
+        let committed = *self.commit_point.borrow();
         let mut readable = self.readable.subscribe();
         Box::pin(async move {
             let _ = readable.wait_for(|readable| *readable).await;

@@ -53,7 +53,8 @@ impl DelayCursor {
     pub fn parse(lowest: Offset, metadata: &str) -> Option<DelayCursor> {
         let mut parts = metadata.split(';');
         parts.next().filter(|version| *version == VERSION)?;
-        let (end, epoch) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let end = parts.next()?.parse().ok()?;
+        let epoch = parts.next()?.parse().ok()?;
         let span = |text: &str| {
             let numbers: Vec<i64> = text.split(',').map(|number| number.parse().ok()).collect::<Option<_>>()?;
             let [from, delay_ms, due_ms, offset] = numbers[..] else { return None };
@@ -127,7 +128,8 @@ impl DelayCursor {
     /// Drops and merges the spans that are not needed. `has_waiting` says whether a range of offsets may still wait.
     pub fn tidy(&mut self, has_waiting: impl Fn(Offset, Offset) -> bool) {
         for at in 1..self.spans.len() {
-            let (from, next) = (self.spans[at - 1].from, self.spans[at].from);
+            let from = self.spans[at - 1].from;
+            let next = self.spans[at].from;
             if next <= self.end && !has_waiting(from, next) {
                 self.spans[at - 1] = CursorSpan { from, delay_ms: 0, delivered: EVERY_KEY };
             }

@@ -149,7 +149,8 @@ impl Delivery {
             }
             let fetch = fetching.get_or_insert_with(|| self.fetch(schedule.scanned(), FETCH_WAIT));
             if let Some(fetched) = self.client.env().timeout(pause, fetch).await {
-                let ((batches, next), now_ms) = (fetched?, self.env().wall_ms());
+                let (batches, next) = fetched?;
+                let now_ms = self.env().wall_ms();
                 let delay_ms = self.route.borrow().delay_ms;
                 let scan = move || schedule.scan((&batches, next), delay_ms, now_ms).map(|()| schedule);
                 (schedule, fetching) = (self.env().blocking(scan).await?, None);
@@ -160,7 +161,8 @@ impl Delivery {
 
     /// Fences earlier producers of this partition, and reads the cursor that they have left.
     async fn take_over(&self) -> Result<(TransactionalProducer, DelayCursor), String> {
-        let (source, group) = (self.source(), delay_group(self.partition.topic()));
+        let source = self.source();
+        let group = delay_group(self.partition.topic());
         let id = format!("{group}.{}", source.partition);
         let producer = TransactionalProducer::begin(&self.client, id, self.transaction_timeout).await?;
         let foreign = |what: &str| {
@@ -218,9 +220,11 @@ impl Delivery {
     async fn refill(&self, mut schedule: Schedule) -> Result<(Schedule, bool), String> {
         let deadline = self.env().now() + REFILL_TIME_MAX;
         while let Some(refill) = schedule.begin_refill() {
-            let (refill, mut from) = (Arc::new(refill), None);
+            let refill = Arc::new(refill);
+            let mut from = None;
             while let Some(offset) = Some(from.unwrap_or(refill.offsets.start)).filter(|it| *it < refill.offsets.end) {
-                let ((batches, next), chunk) = (self.fetch(offset, Duration::ZERO).await?, Arc::clone(&refill));
+                let (batches, next) = self.fetch(offset, Duration::ZERO).await?;
+                let chunk = Arc::clone(&refill);
                 if next <= offset {
                     return Err(format!("cannot read offset {offset} again"));
                 }
@@ -238,7 +242,8 @@ impl Delivery {
     fn fetch(&self, from: Offset, wait: Duration) -> BoxFuture<'static, Result<FetchedData, String>> {
         let bytes_max = if wait.is_zero() { 128 << 10 } else { 1 << 20 };
         let size = FetchSize { bytes: (self.route.borrow().budget_bytes / 4).min(bytes_max) as i32, wait };
-        let (client, source) = (self.client.clone(), self.source());
+        let client = self.client.clone();
+        let source = self.source();
         Box::pin(async move {
             let fetched = fetch_within(&client, &source, from, Visible::Committed, size).await?;
             fetched.ok_or_else(|| format!("offset {from} is no longer in the log"))?.data(from)
@@ -247,7 +252,8 @@ impl Delivery {
 
     /// Commits the records that are due, or a cursor that has changed without any.
     async fn step(&mut self, session: &mut Session, schedule: &mut Schedule, route: &DelayRoute) {
-        let (now, now_ms) = (self.env().now(), self.env().wall_ms());
+        let now = self.env().now();
+        let now_ms = self.env().wall_ms();
         let since = session.stored_at.map_or(Duration::MAX, |at| now - at);
         if schedule.is_loading() || since < route.step_pause {
             return;
@@ -262,7 +268,8 @@ impl Delivery {
             return;
         }
         let Some(mut producer) = session.producer.take() else { return };
-        let (codec, bytes_max) = (schedule.codec, route.batch_bytes_max);
+        let codec = schedule.codec;
+        let bytes_max = route.batch_bytes_max;
         let encode = move || (batches_of(&step.records, now_ms, codec, bytes_max), step);
         let (batches, step) = self.env().blocking(encode).await;
         session.stored_at = Some(now);
@@ -288,7 +295,8 @@ impl Delivery {
         batches: Vec<Bytes>,
         cursor: &DelayCursor,
     ) -> Result<(), ClientError> {
-        let (topic, partition) = (self.partition.topic(), self.partition.index());
+        let topic = self.partition.topic();
+        let partition = self.partition.index();
         let offset = CommittedOffset { partition, offset: cursor.lowest, metadata: cursor.metadata() };
         producer.commit(&PartitionName::new(target, partition), batches, (&delay_group(topic), topic, offset)).await
     }
@@ -297,7 +305,8 @@ impl Delivery {
         self.status.lock().delivered += step.records.len() as u64;
         let releases_all = on_in_delay(DelaySabotage::WaitingRecordsReleased);
         release_delivered(&self.partition, if releases_all { step.cursor.end } else { step.cursor.lowest });
-        (session.stored, session.records_max) = (step.cursor.clone(), session.records_max.saturating_mul(2));
+        session.stored = step.cursor.clone();
+        session.records_max = session.records_max.saturating_mul(2);
         self.failure = None;
         schedule.commit(step);
     }
@@ -355,7 +364,8 @@ impl Delivery {
 
 /// The copies get the time of their delivery. With their old timestamps, the target's retention could delete them.
 fn batches_of(records: &[Record], now_ms: WallMillis, codec: Codec, bytes_max: usize) -> Vec<Bytes> {
-    let (mut batches, mut rest) = (Vec::new(), records);
+    let mut batches = Vec::new();
+    let mut rest = records;
     while !rest.is_empty() {
         let mut builder = BatchBuilder::new(now_ms).transactional();
         // A record takes more in memory than in a batch.

@@ -322,7 +322,8 @@ impl Schedule {
 
     /// What to deliver now: at most `records_max` records, and about `bytes_max`. The schedule must not be loading.
     pub fn step(&self, now_ms: WallMillis, records_max: usize, bytes_max: usize) -> DeliveryStep {
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         let mut take = |record: &Record| {
             let fits = records.len() < records_max && bytes < bytes_max;
             if fits {

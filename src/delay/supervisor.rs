@@ -80,8 +80,9 @@ impl Delays {
 
     /// Follows the cluster metadata for as long as the broker runs.
     pub async fn run(self: Arc<Self>) {
-        let (mut images, mut settings, mut topics) =
-            (self.parts.metadata.watch(), Settings::default(), BTreeSet::new());
+        let mut images = self.parts.metadata.watch();
+        let mut settings = Settings::default();
+        let mut topics = BTreeSet::new();
         loop {
             let image = images.borrow_and_update().clone();
             for name in image.settings.changed_since(&settings, ResourceKind::Topic) {
@@ -112,7 +113,8 @@ impl Delays {
     }
 
     fn led_partitions(&self, image: &ClusterImage, topic: &Topic) -> Vec<LedPartition> {
-        let (config, own) = (self.parts.config.load(), image.settings.of(ResourceKind::Topic, &topic.name));
+        let config = self.parts.config.load();
+        let own = image.settings.of(ResourceKind::Topic, &topic.name);
         let is_mirrored = MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
         let Some(delay) = DelaySettings::of(&config, &own).filter(|_| !is_mirrored) else { return Vec::new() };
         let jobs = image.orders.iter().filter(|state| state.order.topic == topic.id);
@@ -148,7 +150,8 @@ impl Delays {
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
         for LedPartition { partition, began_in, route } in wanted {
-            let (id, route) = (partition.id(), DelayRoute { budget_bytes, step_pause, ..route });
+            let id = partition.id();
+            let route = DelayRoute { budget_bytes, step_pause, ..route };
             let delivery = match before.remove(&id).filter(|delivery| delivery.began_in == began_in) {
                 Some(delivery) => {
                     delivery.route.send_replace(route);
@@ -170,7 +173,8 @@ impl Delays {
         }));
         let timeout_ms_max = self.parts.config.load().broker().transaction_max_timeout_ms.unsigned_abs();
         let transaction_timeout = TRANSACTION_TIMEOUT.min(Duration::from_millis(timeout_ms_max.into()));
-        let (client, (sender, route)) = ((self.parts.client)()?, watch::channel(route));
+        let client = (self.parts.client)()?;
+        let (sender, route) = watch::channel(route);
         let delivery =
             Delivery { client, partition, route, status: Arc::clone(&status), transaction_timeout, failure: None };
         self.parts.env.spawn(delivery.run());

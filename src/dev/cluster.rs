@@ -79,7 +79,8 @@ impl From<FaultRejection> for String {
 impl DevCluster {
     /// No node runs yet.
     pub(crate) fn new(env: &Env, plan: &DevPlan) -> DevCluster {
-        let (faults, failure) = (Arc::default(), watch::Sender::default());
+        let faults = Arc::default();
+        let failure = watch::Sender::default();
         let nodes = plan.addresses.nodes.iter().zip(&plan.configs).map(|(node, config)| DevNode {
             id: BrokerId(node.id),
             address: node.address.clone(),
@@ -124,7 +125,8 @@ impl DevCluster {
         let image = controller.metadata.image();
         let is_missing = |wish: &&TopicWish| {
             let Some(topic) = image.topics.by_name(&wish.name) else { return true };
-            let (name, count) = (&wish.name, topic.partitions.len());
+            let name = &wish.name;
+            let count = topic.partitions.len();
             if wish.partitions.is_some_and(|wanted| usize::try_from(wanted) != Ok(count)) {
                 tracing::warn!(
                     "topic {name} already exists with a partition count of {count}; the requested count is ignored"
@@ -155,7 +157,9 @@ impl DevCluster {
     /// Until the faults are cleared, clients that would create or write a topic are told to retry.
     pub(crate) fn hold_off_clients(&self) {
         use ErrorCode::{LeaderNotAvailable, NotController, NotLeaderOrFollower};
-        let (produce, metadata, create_topics) = (0, 3, 19);
+        let produce = 0;
+        let metadata = 3;
+        let create_topics = 19;
         for (api_key, code) in
             [(produce, NotLeaderOrFollower), (metadata, LeaderNotAvailable), (create_topics, NotController)]
         {
@@ -166,7 +170,8 @@ impl DevCluster {
 
     /// A client inside this process, which meets no faults.
     pub(crate) async fn client(&self) -> Result<KafkaClient, String> {
-        let (controller, address) = (self.nodes().await.controller().await?, (Ipv4Addr::LOCALHOST, 0).into());
+        let controller = self.nodes().await.controller().await?;
+        let address = (Ipv4Addr::LOCALHOST, 0).into();
         Ok(in_process_client(&controller, Principal::anonymous(), address, "ottla-dev"))
     }
 
@@ -258,7 +263,8 @@ impl DevNodes {
             ));
         }
         let controller = self.controller().await?;
-        let (metadata, name) = (&controller.metadata, format!("{topic}-{index}"));
+        let metadata = &controller.metadata;
+        let name = format!("{topic}-{index}");
         let registered = |image: &ClusterImage| image.topics.by_name(topic)?.partition(index).cloned();
         let partition = registered(&metadata.image());
         let partition = partition.ok_or_else(|| FaultRejection::Invalid(format!("partition {name} does not exist")))?;
@@ -373,7 +379,8 @@ mod tests {
     #[test]
     fn leadership_goes_round_the_replicas_in_sync() {
         let next = |leader: i32, isr: &[i32], wanted: Option<i32>| {
-            let (replicas, isr) = ([3, 1, 2].map(BrokerId).to_vec(), isr.iter().copied().map(BrokerId).collect());
+            let replicas = [3, 1, 2].map(BrokerId).to_vec();
+            let isr = isr.iter().copied().map(BrokerId).collect();
             let partition =
                 PartitionRegistration { replicas, isr, leader: Some(BrokerId(leader)), ..Default::default() };
             next_leader(&partition, wanted.map(BrokerId)).ok().map(|id| id.0)

@@ -142,7 +142,8 @@ fn error_code(given: &str) -> Result<ErrorCode, String> {
 /// The number of a row, by that number or by its name in any case, with or without `_` and `-`; else the nearest name.
 fn look_up(given: &str, rows: impl Iterator<Item = (&'static str, i16)> + Clone) -> Result<i16, &'static str> {
     let plain = |name: &str| name.trim().replace(['_', '-'], "").to_ascii_lowercase();
-    let (by_number, by_name) = (given.trim().parse().ok(), plain(given));
+    let by_number = given.trim().parse().ok();
+    let by_name = plain(given);
     let found = rows.clone().find(|(name, number)| Some(*number) == by_number || plain(name) == by_name);
     let nearest = || rows.map(|(name, _)| name).min_by_key(|name| strsim::damerau_levenshtein(&plain(name), &by_name));
     found.map(|(_, number)| number).ok_or_else(|| nearest().unwrap_or_default())

@@ -21,7 +21,8 @@ pub struct WatchedProcess {
 impl WatchedProcess {
     /// The process with this id, or else the parent. An id also works if its process has ended before this call.
     pub fn new(pid: Option<i32>) -> WatchedProcess {
-        let (parent, pid) = (getppid(), pid.filter(|pid| *pid > 0).and_then(Pid::from_raw));
+        let parent = getppid();
+        let pid = pid.filter(|pid| *pid > 0).and_then(Pid::from_raw);
         WatchedProcess { pid: pid.or(parent), is_parent: pid.is_none() || pid == parent }
     }
 

@@ -154,7 +154,8 @@ impl DevPlan {
         directory: &Path,
         kept: Option<DevIdentity>,
     ) -> Result<DevPlan, DevFailure> {
-        let (is_kept, shown) = (options.data_dir.is_some(), directory.display());
+        let is_kept = options.data_dir.is_some();
+        let shown = directory.display();
         let data = directory.to_str().filter(|path| !path.contains(',')).ok_or_else(|| {
             let source = if is_kept { "--data-dir" } else { "TMPDIR" };
             DevFailure::Usage(format!("{source}: {shown} contains a comma or is not valid UTF-8"))
@@ -268,7 +269,8 @@ fn decided(
     data: &str,
     containers: Option<&ContainerAccess>,
 ) -> Vec<(&'static str, String)> {
-    let (client, controller) = (ports.clients[id - 1], ports.controllers[id - 1]);
+    let client = ports.clients[id - 1];
+    let controller = ports.controllers[id - 1];
     let voters: Vec<String> =
         ports.controllers.iter().zip(1..).map(|(port, id)| format!("{id}@{HOST}:{port}")).collect();
     let second = |address: fn(&ContainerAccess, u16) -> String| {
@@ -276,7 +278,8 @@ fn decided(
             .map(|access| format!(",CONTAINERS://{}", address(access, ports.containers[id - 1])))
             .unwrap_or_default()
     };
-    let (bound, advertised) = (second(ContainerAccess::bound_at), second(ContainerAccess::advertised_at));
+    let bound = second(ContainerAccess::bound_at);
+    let advertised = second(ContainerAccess::advertised_at);
     let protocol = if containers.is_some() { ",CONTAINERS:PLAINTEXT" } else { "" };
     let mut settings = vec![
         ("node.id", id.to_string()),

@@ -21,7 +21,8 @@ const ROUTES: &str = "GET /faults, DELETE /faults, and POST /faults/ACTION, wher
 
 /// Never returns.
 pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevCluster>) -> BoxFuture<'static, ()> {
-    let (tasks, cluster) = (env.clone(), Arc::clone(cluster));
+    let tasks = env.clone();
+    let cluster = Arc::clone(cluster);
     let respond = move |request| {
         let answering = tasks.spawn(answer(Arc::clone(&cluster), request));
         Box::pin(async move { answering.await.unwrap_or_else(|_| refusal(503, "shutting down")) }) as _

@@ -154,13 +154,16 @@ impl KeyRing {
     }
 
     fn of(root: &RootKeys, place: RingPlace, contents: RingContents) -> KeyRing {
-        let (root, attempted, contents) = (root.clone(), Mutex::default(), RwLock::new(contents));
+        let root = root.clone();
+        let attempted = Mutex::default();
+        let contents = RwLock::new(contents);
         KeyRing(Arc::new(SharedRing { root, place, attempted, contents }))
     }
 
     /// Edits a copy of the contents. If `edit` returns true, writes the copy and then publishes it.
     fn change(&self, edit: impl FnOnce(&mut RingContents) -> bool) -> Result<(), KeyError> {
-        let (place, mut attempted) = (&self.0.place, self.0.attempted.lock());
+        let place = &self.0.place;
+        let mut attempted = self.0.attempted.lock();
         let mut contents = self.0.contents.read().clone();
         if edit(&mut contents) {
             // Writing over the keys of another process would destroy its data.

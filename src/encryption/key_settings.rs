@@ -61,7 +61,8 @@ impl KeySettings {
         let Some(source) = &self.root_source else {
             return notes.first().map_or(Ok(None), |(directory, note)| Err(no_root(directory, note)));
         };
-        let (root, path) = (RootKeys::load(source)?, self.path_of_ring(directories, home));
+        let root = RootKeys::load(source)?;
+        let path = self.path_of_ring(directories, home);
         let ring = match self.check(&root, &path, directories, &notes)? {
             Some(ring) => ring,
             None => KeyRing::open_or_create(

@@ -52,7 +52,8 @@ impl RingNote {
         let text = String::from_utf8_lossy(&bytes);
         let value = |key: &str| text.lines().find_map(|line| Some(line.strip_prefix(key)?.strip_prefix('=')?.trim()));
         let note = || {
-            let (ring, serial) = (KafkaUuid::parse(value("key.ring.id")?)?, value("key.ring.serial")?.parse().ok()?);
+            let ring = KafkaUuid::parse(value("key.ring.id")?)?;
+            let serial = value("key.ring.serial")?.parse().ok()?;
             Some(RingNote { ring, serial, root: value("root.key.fingerprint")?.to_owned() })
         };
         note().map(Some).ok_or_else(|| KeyError::Unusable(format!("{}: the file is damaged", path.display())))

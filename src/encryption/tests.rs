@@ -42,7 +42,8 @@ fn file_place(path: &Path) -> RingPlace {
 
 /// A data directory, and the settings of a node whose root key is in a file beside it.
 fn node(folder: &Path) -> (Vec<PathBuf>, KeySettings) {
-    let (directory, key) = (folder.join("data"), folder.join("root.key"));
+    let directory = folder.join("data");
+    let key = folder.join("root.key");
     fs::create_dir(&directory).unwrap();
     fs::write(&key, BASE64).unwrap();
     (vec![directory], KeySettings::new(Some(&format!("file:{}", key.display())), ""))
@@ -188,7 +189,8 @@ fn the_root_key_rotates_although_the_old_one_has_left_its_file() {
 fn a_directory_says_which_keys_it_needs() {
     let folder = tempfile::tempdir().unwrap();
     let (directories, keys) = node(folder.path());
-    let (home, path) = (&directories[0], directories[0].join(KEY_RING_FILE));
+    let home = &directories[0];
+    let path = directories[0].join(KEY_RING_FILE);
     assert!(keys.find_ring(&directories).unwrap().is_none());
     assert!(KeySettings::default().take_ring(&directories, home).unwrap().is_none());
     assert_eq!(fs::read_dir(home).unwrap().count(), 0);
@@ -218,11 +220,13 @@ fn a_directory_says_which_keys_it_needs() {
 
 #[test]
 fn the_metadata_is_encrypted_once_and_purged_until_that_succeeds() {
-    let (ring, inner) = (KeyRing::in_memory(&root()), MemoryStore::new());
+    let ring = KeyRing::in_memory(&root());
+    let inner = MemoryStore::new();
     let row = |key: &[u8], value: &[u8]| (key.to_vec(), Some(value.to_vec()));
     inner.put_many(vec![row(b"s", b"secret")], true).unwrap();
     assert!(EncryptedStore::open(inner.clone(), Some(&ring), || Err(std::io::Error::other("killed"))).is_err());
-    let (inner, mut purges) = (inner.crash(0), 0);
+    let inner = inner.crash(0);
+    let mut purges = 0;
     let mut open = || -> Arc<dyn MetaStore> {
         let purge = || {
             purges += 1;
@@ -231,7 +235,8 @@ fn the_metadata_is_encrypted_once_and_purged_until_that_succeeds() {
         EncryptedStore::open(inner.clone(), Some(&ring), purge).unwrap()
     };
     open().put_many(vec![row(b"v", b"secret")], true).unwrap();
-    let (store, plain) = (open(), [b"s", b"v"].map(|key| (key.to_vec(), b"secret".to_vec())));
+    let store = open();
+    let plain = [b"s", b"v"].map(|key| (key.to_vec(), b"secret".to_vec()));
     assert_eq!((purges, store.scan(&[], &[0xff]).unwrap()), (1, plain.to_vec()));
     let stored = inner.scan(&[], &[0xff]).unwrap();
     assert!(stored.iter().all(|(_, value)| !value.windows(6).any(|bytes| bytes == b"secret")));

@@ -37,8 +37,11 @@ pub(crate) struct Duties {
 
 impl Duties {
     pub(crate) fn new(env: &Env, metadata: Metadata, config: &Config, partitions: &Partitions) -> Duties {
-        let (is_broker, has_tier) = (config.has_role("broker"), config.has_tier());
-        let (partitions, retry_at, (owed, done)) = (partitions.clone(), env.now(), Default::default());
+        let is_broker = config.has_role("broker");
+        let has_tier = config.has_tier();
+        let partitions = partitions.clone();
+        let retry_at = env.now();
+        let (owed, done) = Default::default();
         Duties {
             env: env.clone(),
             metadata,
@@ -123,7 +126,8 @@ impl Duties {
 
     /// What the logs here have done of a job; `None` unless all are through.
     fn work_in_logs(&self, job: &Job) -> Option<JobWork> {
-        let (log_dirs, mut work) = (self.partitions.log_dirs(), JobWork::default());
+        let log_dirs = self.partitions.log_dirs();
+        let mut work = JobWork::default();
         let has_unreached = || log_dirs.offline().0 > 0 || log_dirs.has_unclaimed(job.topic);
         match job.kind {
             // The reconciler has given the logs their keys.
@@ -213,7 +217,8 @@ impl Duties {
                 return;
             }
             if work.places > 0 || !work.root.is_empty() {
-                let (records_removed, keys_destroyed) = (work.records_removed, work.keys_destroyed.len());
+                let records_removed = work.records_removed;
+                let keys_destroyed = work.keys_destroyed.len();
                 tracing::info!(
                     order = job,
                     records_removed,

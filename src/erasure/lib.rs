@@ -44,7 +44,8 @@ impl Eraser {
     /// Runs for as long as the node does.
     pub async fn run(self) {
         let Eraser { env, config, metadata, partitions } = self;
-        let (mut images, mut passes) = (metadata.watch(), Passes::new(&env, &config, &partitions));
+        let mut images = metadata.watch();
+        let mut passes = Passes::new(&env, &config, &partitions);
         let mut duties = Duties::new(&env, metadata, &config.load(), &partitions);
         loop {
             let image = images.borrow_and_update().clone();

@@ -54,7 +54,8 @@ impl Passes {
     /// Gives every log a turn. True if one can go on at once.
     pub(crate) async fn take_turns(&mut self, jobs: &Jobs) -> bool {
         self.more().now_or_never();
-        let (now, mut has_more) = (self.env.now(), false);
+        let now = self.env.now();
+        let mut has_more = false;
         let due: Vec<_> = self.pending.iter().filter(|(_, from)| **from <= now).map(|(id, _)| *id).collect();
         for id in due {
             match self.take_turn(id, jobs).await {
@@ -74,7 +75,8 @@ impl Passes {
     async fn take_turn(&mut self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteTurn> {
         let failing = self.failing.remove(&id);
         let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteTurn::Done) };
-        let (env, rate) = (&self.env, self.config.load().broker().log_cleaner_io_max_bytes_per_second);
+        let env = &self.env;
+        let rate = self.config.load().broker().log_cleaner_io_max_bytes_per_second;
         let mut resumed = env.now();
         let pause = |bytes| {
             let worked = env.now().saturating_duration_since(resumed);

@@ -188,7 +188,8 @@ mod tests {
 
     fn acl(pattern_type: PatternType, name: &str) -> Acl {
         let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
-        let (principal, host) = (format!("User:{name}"), WILDCARD.to_owned());
+        let principal = format!("User:{name}");
+        let host = WILDCARD.to_owned();
         Acl { pattern, rule: AclRule { principal, host, operation: Operation::Read, permission: Permission::Allow } }
     }
 

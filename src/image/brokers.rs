@@ -97,7 +97,8 @@ impl Broker {
             fenced: body.bool()?,
             shutting_down: body.bool()?.then_some(0),
             endpoints: body.list(14, |body| {
-                let (listener, host) = (body.string()?, body.string()?);
+                let listener = body.string()?;
+                let host = body.string()?;
                 Ok(Endpoint { listener, host, port: body.u16()?, protocol: body.string()? })
             })?,
             features: body.ranges()?,

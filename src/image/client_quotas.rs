@@ -45,7 +45,9 @@ pub enum QuotaEntity {
 impl QuotaEntity {
     /// The entity made of these parts; refuses combinations that Kafka does not have.
     pub fn of(parts: &BTreeMap<String, QuotaName>) -> Result<QuotaEntity, ApiError> {
-        let (mut user, mut client, mut ip) = (None, None, None);
+        let mut user = None;
+        let mut client = None;
+        let mut ip = None;
         for (kind, name) in parts {
             let place = match kind.as_str() {
                 part::USER => &mut user,

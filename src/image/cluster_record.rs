@@ -63,7 +63,9 @@ impl ClusterRecord {
 
     /// Takes one record off the front of `fields`.
     pub fn decode(fields: &mut FieldReader<'_>) -> Result<ClusterRecord, MalformedMetadata> {
-        let (tag, version, mut body) = (fields.u8()?, fields.u8()?, fields.body()?);
+        let tag = fields.u8()?;
+        let version = fields.u8()?;
+        let mut body = fields.body()?;
         let record = match tag {
             TIER_INDEX => ClusterRecord::TierIndex(IndexRecord::decode(&mut body)?),
             JOB_ARCHIVED => ClusterRecord::JobArchived { id: body.u32()?, keeps_summary: body.bool()? },

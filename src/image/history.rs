@@ -36,7 +36,9 @@ impl History {
 
     /// The record that makes this the history of an image.
     pub fn record(&self) -> MetadataRecord {
-        let (name, key, value) = (RESOURCE.to_owned(), KEY.to_owned(), Some(self.to_string()));
+        let name = RESOURCE.to_owned();
+        let key = KEY.to_owned();
+        let value = Some(self.to_string());
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
     }
 
@@ -55,7 +57,8 @@ impl History {
     /// Reads the text that `Display` writes.
     pub fn parse(text: &str) -> Option<History> {
         let mut words = text.split(' ');
-        let (id, founded_ms) = (KafkaUuid::parse(words.next()?)?, words.next()?.parse().ok()?);
+        let id = KafkaUuid::parse(words.next()?)?;
+        let founded_ms = words.next()?.parse().ok()?;
         let is_partial = match words.next()? {
             "partial" => true,
             "whole" => false,

@@ -262,7 +262,8 @@ pub fn with_archived(jobs: &Jobs, archived: &[Arc<Job>]) -> Jobs {
         if let Err(at) = ids.binary_search(&job.id) {
             ids.insert(at, job.id);
         }
-        let (id, completed_ms) = (job.id, Some(job.given_ms));
+        let id = job.id;
+        let completed_ms = Some(job.given_ms);
         jobs.by_id.insert(id, Arc::new(JobState { order: job, nodes: BTreeMap::new(), tier: None, completed_ms }));
     }
     jobs

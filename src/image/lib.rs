@@ -157,7 +157,9 @@ impl ClusterImage {
                     return Err(format!("controller epoch {epoch} is out of sequence: the current epoch is {current}"));
                 }
                 self.index.controller_epoch = *epoch;
-                let (node, directory, incarnation) = (*node, *directory, *incarnation);
+                let node = *node;
+                let directory = *directory;
+                let incarnation = *incarnation;
                 self.controller = Some(ActiveController { node, directory, incarnation });
             }
             MetadataRecord::NoOp => {}
@@ -226,12 +228,15 @@ impl ClusterImage {
         }));
         records.extend(self.topics.iter().flat_map(|topic| topic_records(topic)));
         records.extend(self.settings.iter().map(|(kind, name, key, value)| {
-            let (name, key, value) = (name.to_owned(), key.to_owned(), Some(value.to_owned()));
+            let name = name.to_owned();
+            let key = key.to_owned();
+            let value = Some(value.to_owned());
             MetadataRecord::Config { kind, name, key, value }
         }));
         for (entity, quotas) in self.client_quotas.iter() {
             records.extend(quotas.iter().map(|(key, value)| {
-                let (entity, key) = (entity.clone(), key.clone());
+                let entity = entity.clone();
+                let key = key.clone();
                 MetadataRecord::ClientQuota { entity, key, value: Some(*value) }
             }));
         }

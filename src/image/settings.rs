@@ -67,7 +67,8 @@ impl Settings {
 
     /// The names of the resources of a kind whose settings differ from those of an earlier image.
     pub fn changed_since(&self, before: &Settings, kind: ResourceKind) -> Vec<Arc<str>> {
-        let (none, now) = (OrdMap::new(), self.kinds.get(&kind));
+        let none = OrdMap::new();
+        let now = self.kinds.get(&kind);
         let changes = before.kinds.get(&kind).unwrap_or(&none).diff(now.unwrap_or(&none));
         let name = |change: DiffItem<'_, '_, Arc<str>, Arc<SettingMap>>| match change {
             DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => {

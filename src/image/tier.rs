@@ -118,7 +118,8 @@ impl TierManifest {
             TierRecord::RemovePack { id } => self.forget_pack(*id)?,
             TierRecord::Open { id, start, opened_ms } => {
                 self.remove(*id);
-                let (start, opened_ms) = (*start, *opened_ms);
+                let start = *start;
+                let opened_ms = *opened_ms;
                 self.logs.insert(*id, RemoteLog { start, end: start, bytes: 0, opened_ms, runs: Arc::default() });
             }
             TierRecord::Append { id, runs } => self.append(*id, runs)?,
@@ -191,7 +192,8 @@ impl TierManifest {
                     run.from, run.to, log.end
                 ));
             }
-            (log.end, log.bytes) = (run.to, log.bytes + u64::from(run.bytes));
+            log.end = run.to;
+            log.bytes = log.bytes + u64::from(run.bytes);
         }
         log.runs = Arc::new([&log.runs[..], runs].concat());
         Ok(())

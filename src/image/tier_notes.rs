@@ -60,7 +60,9 @@ impl TierNote {
 
     /// The record that sets or deletes the note.
     pub fn record(self, value: Option<i64>) -> MetadataRecord {
-        let (name, key, value) = (RESOURCE.to_owned(), self.key(), value.map(|value| value.to_string()));
+        let name = RESOURCE.to_owned();
+        let key = self.key();
+        let value = value.map(|value| value.to_string());
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
     }
 

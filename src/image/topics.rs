@@ -282,10 +282,12 @@ mod tests {
         let mut before = Topics::default();
         (1..=500).for_each(|id| before.add(KafkaUuid(id), &format!("topic-{id}")).unwrap());
         for id in (1..=500).map(KafkaUuid) {
-            let (mut grown, mut shrunk) = (before.clone(), before.clone());
+            let mut grown = before.clone();
+            let mut shrunk = before.clone();
             grown.add_partition(id, 0, PartitionRegistration::default()).unwrap();
             shrunk.remove(id).unwrap();
-            let (changed, gone) = (grown.changes_since(&before).changed, shrunk.changes_since(&before).gone);
+            let changed = grown.changes_since(&before).changed;
+            let gone = shrunk.changes_since(&before).gone;
             assert_eq!(changed.iter().chain(&gone).map(|topic| topic.id).collect::<Vec<_>>(), [id, id]);
             assert!(grown.by_name != before.by_name);
         }

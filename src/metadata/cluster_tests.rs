@@ -75,7 +75,8 @@ impl Cluster {
         let env = Env::simulated(self.seed * 100 + id as u64, 1_700_000_000_000, self.network.host(&host(id)));
         let listener = env.net().bind("", PORT).await.unwrap();
         let metadata = Metadata::start(&env, options).await?;
-        let (spawner, serving) = (env.clone(), metadata.clone());
+        let spawner = env.clone();
+        let serving = metadata.clone();
         env.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 spawner.spawn(serve(stream, serving.clone()));

@@ -39,7 +39,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_is_kept_until_the_controller_is_another() {
-        let (connector, connection) = (Connector::plaintext(&Env::real()), ControllerConnection::default());
+        let connector = Connector::plaintext(&Env::real());
+        let connection = ControllerConnection::default();
         let address = |port| Address { host: "h".into(), port };
         let port = |peer: &Peer| peer.address().port;
         assert_eq!(port(&connection.to(&connector, address(1), "c")), 1);

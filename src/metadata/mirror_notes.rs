@@ -216,7 +216,8 @@ impl Failback {
     }
 
     pub(crate) fn record(name: &str, failback: Option<&Failback>) -> MetadataRecord {
-        let (name, value) = (format!("{TOPICS}{name}"), failback.and_then(|it| serde_json::to_string(it).ok()));
+        let name = format!("{TOPICS}{name}");
+        let value = failback.and_then(|it| serde_json::to_string(it).ok());
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key: FAILBACK.to_owned(), value }
     }
 }

@@ -135,10 +135,13 @@ impl Metadata {
         let published = observer.published().clone();
         let (end, ended) = watch::channel(None);
         let end = Arc::new(end);
-        let (of_task, tell) = (observer.clone(), end.clone());
+        let of_task = observer.clone();
+        let tell = end.clone();
         env.spawn(async move { tell.send_replace(Some(of_task.ended().await)) });
         let role = NodeRole::Observer { observer, end };
-        let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
+        let env = env.clone();
+        let connections = Arc::default();
+        let last_heartbeat = Arc::default();
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })
     }
 
@@ -194,7 +197,8 @@ impl Metadata {
         let settings = Arc::new(options.rules.controller.clone());
         let (controller, requests) = Controller::new(env, quorum.clone(), options.rules, identity, bootstrap);
         let ended = supervise(env, controller);
-        let (published, sessions) = (quorum.published().clone(), Sessions::default());
+        let published = quorum.published().clone();
+        let sessions = Sessions::default();
         let tasks = ControllerTasks {
             connector: connector.clone(),
             requests,
@@ -214,7 +218,9 @@ impl Metadata {
         spawn_vital(env, "broker probes", tasks.clone().probe_suspect_brokers());
         spawn_vital(env, "voter levels", voter_levels::poll(tasks.clone(), quorum.clone()));
         let role = NodeRole::Controller { quorum, tasks, listener };
-        let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
+        let env = env.clone();
+        let connections = Arc::default();
+        let last_heartbeat = Arc::default();
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })
     }
 

@@ -197,7 +197,8 @@ impl Metadata {
     }
 
     async fn serve_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {
-        let (tasks, env) = (self.active_tasks()?, &self.env);
+        let tasks = self.active_tasks()?;
+        let env = &self.env;
         match request {
             PrivateRequest::Usage { broker, usage } => {
                 if self.image().brokers.by_id(BrokerId(broker)).is_some() {

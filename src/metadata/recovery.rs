@@ -188,7 +188,8 @@ impl Recovery {
         mut partition: PartitionRegistration,
         before: &ClusterImage,
     ) -> Result<PartitionRegistration, String> {
-        let (me, copy) = (self.node, self.copy_of(&partition));
+        let me = self.node;
+        let copy = self.copy_of(&partition);
         let (eligible, last_leader) =
             if copy == SurvivingCopy::InSync || (self.is_alone && copy == SurvivingCopy::Behind) {
                 (vec![me], Some(me))
@@ -198,15 +199,19 @@ impl Recovery {
                 (eligible, partition.leader.or(partition.last_known_elr.first().copied()))
             };
         if self.is_alone && copy != SurvivingCopy::Missing {
-            (partition.directories, partition.replicas) = (vec![partition.directory(me)], vec![me]);
-            (partition.adding, partition.removing) = (Vec::new(), Vec::new());
+            partition.directories = vec![partition.directory(me)];
+            partition.replicas = vec![me];
+            partition.adding = Vec::new();
+            partition.removing = Vec::new();
         }
         if before.features.has_elr() {
-            (partition.isr, partition.elr) = (Vec::new(), eligible);
+            partition.isr = Vec::new();
+            partition.elr = eligible;
             partition.last_known_elr = last_leader.into_iter().collect();
         } else if let Some(last) = last_leader.filter(|last| eligible.contains(last)) {
             // Without eligible leader replicas the last member of an ISR stays in it.
-            (partition.isr, partition.elr) = (vec![last], Vec::new());
+            partition.isr = vec![last];
+            partition.elr = Vec::new();
         }
         partition.leader = None;
         partition.leader_epoch = self.next_epoch(partition.leader_epoch, before)?;

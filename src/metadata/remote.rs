@@ -103,7 +103,8 @@ impl Metadata {
 
     /// Proposes ISRs of partitions that this broker leads; answers in the order of `changes`.
     pub async fn alter_partitions(&self, changes: Vec<AlterPartition>) -> Result<Vec<Altered>, ApiError> {
-        let (sender, epoch) = (self.registration.id, self.broker_epoch());
+        let sender = self.registration.id;
+        let epoch = self.broker_epoch();
         if self.is_active() {
             return self.on_alter_partitions(sender, epoch, changes).await;
         }
@@ -130,7 +131,8 @@ impl Metadata {
         &self,
         assignments: Vec<DirectoryAssignment>,
     ) -> Result<Vec<Result<(), ErrorCode>>, ApiError> {
-        let (broker, epoch) = (self.registration.id, self.broker_epoch());
+        let broker = self.registration.id;
+        let epoch = self.broker_epoch();
         if self.is_active() {
             return self.on_assign_directories(broker, epoch, assignments).await;
         }
@@ -157,7 +159,8 @@ impl Metadata {
 
     /// Reserves a block of producer ids for this broker.
     pub async fn allocate_producer_ids(&self) -> Result<Range<ProducerId>, ApiError> {
-        let (broker, epoch) = (self.registration.id, self.broker_epoch());
+        let broker = self.registration.id;
+        let epoch = self.broker_epoch();
         if self.is_active() {
             return self.on_allocate_producer_ids(broker, epoch).await;
         }
@@ -165,7 +168,8 @@ impl Metadata {
             AllocateProducerIdsRequest::default().with_broker_id(WireBrokerId(broker.0)).with_broker_epoch(epoch);
         let response = self.call(&self.connections.others, 0, &request).await?;
         refused(response.error_code)?;
-        let (first, count) = (response.producer_id_start.0, i64::from(response.producer_id_len));
+        let first = response.producer_id_start.0;
+        let count = i64::from(response.producer_id_len);
         match first.checked_add(count) {
             Some(end) if first >= 0 && count > 0 => Ok(first..end),
             _ => Err(ErrorCode::UnknownServerError.into()),
@@ -199,8 +203,10 @@ impl Metadata {
                 if code.is_error() {
                     return Err(ApiError::new(code, message));
                 }
-                let (id, name) = (result.topic_id.into(), topic.name.as_str().into());
-                let (partitions, replication_factor) = (result.num_partitions, result.replication_factor);
+                let id = result.topic_id.into();
+                let name = topic.name.as_str().into();
+                let partitions = result.num_partitions;
+                let replication_factor = result.replication_factor;
                 Ok(CreatedTopic { id, name, partitions, replication_factor })
             }));
         }

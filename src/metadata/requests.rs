@@ -100,7 +100,8 @@ impl Metadata {
         renewers: Vec<String>,
         lifetime_ms: i64,
     ) -> Result<(String, DelegationToken), ApiError> {
-        let (id, now_ms) = (self.env.random_uuid().to_string(), self.env.wall_ms());
+        let id = self.env.random_uuid().to_string();
+        let now_ms = self.env.wall_ms();
         let request = CreateDelegationToken { id: id.clone(), owner, requester, renewers, lifetime_ms, now_ms };
         Ok((id, self.request(request).await??))
     }

@@ -195,7 +195,8 @@ async fn a_restart_finds_the_same_image_and_leads_under_a_new_epoch() {
     assert_eq!(after.index.controller_epoch, before.index.controller_epoch + 1);
     assert!(second.broker_epoch() > first.broker_epoch());
     assert_ne!(second.incarnation(), first.incarnation());
-    let (old, new) = (before.topics.by_name("orders").unwrap(), after.topics.by_name("orders").unwrap());
+    let old = before.topics.by_name("orders").unwrap();
+    let new = after.topics.by_name("orders").unwrap();
     assert_eq!(old.id, new.id);
     for (old, new) in old.partitions.iter().zip(&new.partitions) {
         assert_eq!((new.leader, &new.isr), (old.leader, &old.isr));
@@ -306,7 +307,8 @@ async fn a_leader_returns_after_a_clean_shutdown_and_recovers_after_an_unclean_o
         options.broker.previous_epoch = previous_epoch;
         options
     };
-    let (env, store) = (simulated(1), MemoryStore::new());
+    let env = simulated(1);
+    let store = MemoryStore::new();
     let first = joined(Metadata::start(&env, options(&store, -1)).await.unwrap()).await;
     create(&first, "orders").await.unwrap();
     let epoch = first.broker_epoch();
@@ -363,7 +365,8 @@ async fn a_crash_loses_no_answer_and_leaves_no_half_of_one() {
             let requests: Vec<_> = names
                 .iter()
                 .map(|name| {
-                    let (metadata, name) = (metadata.clone(), name.clone());
+                    let metadata = metadata.clone();
+                    let name = name.clone();
                     tokio::spawn(async move { create(&metadata, &name).await.map(|_| name) })
                 })
                 .collect();
@@ -387,7 +390,8 @@ async fn a_crash_at_any_moment_of_a_start_is_survived() {
         let mut cluster = None;
         for run in 0..3 {
             let starting = tokio::spawn({
-                let (env, options) = (env.clone(), options(&store));
+                let env = env.clone();
+                let options = options(&store);
                 async move { Metadata::start(&env, options).await.map(|metadata| metadata.image().cluster_id.clone()) }
             });
             for _ in 0..moment {

@@ -56,7 +56,8 @@ impl Metadata {
         timeout: Duration,
         until_committed: bool,
     ) -> Result<(), ApiError> {
-        let (quorum, voter) = (self.leading()?, VoterId::new(id, directory));
+        let quorum = self.leading()?;
+        let voter = VoterId::new(id, directory);
         self.check_identity(directory, Some(&member))?;
         let change = VoterChange::Add(member.clone());
         quorum.check_voter_change(voter, &change)?;
@@ -82,7 +83,8 @@ impl Metadata {
         member: Member,
         supported: (i16, i16),
     ) -> Result<(), ApiError> {
-        let (quorum, voter) = (self.leading()?, VoterId::new(id, directory));
+        let quorum = self.leading()?;
+        let voter = VoterId::new(id, directory);
         self.check_identity(directory, Some(&member))?;
         let change = VoterChange::Update(member);
         quorum.check_voter_change(voter, &change)?;

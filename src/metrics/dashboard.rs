@@ -113,7 +113,8 @@ const COLUMNS: usize = 24;
 /// `docs/grafana/dashboard.json`.
 pub fn dashboard_json() -> String {
     let source = json!({"type": "prometheus", "uid": "${datasource}"});
-    let (mut panels, mut y) = (Vec::<Value>::new(), 0);
+    let mut panels = Vec::<Value>::new();
+    let mut y = 0;
     for (section, rows) in SECTIONS {
         let place = json!({"x": 0, "y": y, "w": COLUMNS, "h": 1});
         panels.push(json!({"id": panels.len() + 1, "type": "row", "title": section, "gridPos": place}));

@@ -107,7 +107,8 @@ async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> 
 
 /// Closes the matching topics that the source has taken over from this cluster.
 async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
-    let (image, choice) = (parts.metadata.image(), NameChoice::of_topics(patterns).map_err(invalid)?);
+    let image = parts.metadata.image();
+    let choice = NameChoice::of_topics(patterns).map_err(invalid)?;
     let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
     if definition.state == MirrorState::Stopping {
         return Err(invalid(
@@ -116,7 +117,8 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
     }
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
-    let (source, asked) = (settings.client(), TakeoverInquiry { cluster_id: image.cluster_id.to_string() });
+    let source = settings.client();
+    let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
     let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &asked).await {
         Err(why) if why.lacks_facts() => Err(
             "cannot fail back: the standby cluster (this mirror's source) must run a version of Ottla that supports \
@@ -183,7 +185,8 @@ async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) ->
 }
 
 async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&str]>) -> Result<SourceView, ApiError> {
-    let (source, env) = (settings.client(), &parts.env);
+    let source = settings.client();
+    let env = &parts.env;
     let ask = async {
         let view = SourceView::ask(&source, topics).await?;
         view.check_other_cluster(parts, &source).await.map(|()| view)
@@ -198,7 +201,8 @@ fn chosen(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<O
     if topics.exclude.is_empty() && (topics.include.is_empty() || topics.include == [".*"]) {
         return Ok(None);
     }
-    let (choice, image) = (NameChoice::of_topics(topics).map_err(invalid)?, parts.metadata.image());
+    let choice = NameChoice::of_topics(topics).map_err(invalid)?;
+    let image = parts.metadata.image();
     let names = MirroredTopic::existing(&image, mirror).map(|(topic, _)| topic.name.to_string());
     Ok(Some(names.filter(|name| choice.has(name)).collect()))
 }

@@ -31,11 +31,14 @@ pub async fn check_last_batches(
     local: &KafkaClient,
     ends: Vec<(PartitionName, Offset)>,
 ) -> BTreeMap<PartitionName, Result<bool, String>> {
-    let (image, config, mut verdicts) = (link.parts.metadata.image(), link.parts.config.load_full(), BTreeMap::new());
+    let image = link.parts.metadata.image();
+    let config = link.parts.config.load_full();
+    let mut verdicts = BTreeMap::new();
     let is_compacted =
         |topic: &str| config.topic(&image.settings.of(ResourceKind::Topic, topic)).cleanup_policy.compact;
     for some in ends.chunks(PARTITIONS_AT_ONCE) {
-        let (mut ours, mut wanted) = (BTreeMap::new(), BTreeMap::new());
+        let mut ours = BTreeMap::new();
+        let mut wanted = BTreeMap::new();
         let last: BTreeMap<_, _> =
             some.iter().map(|(name, end)| (name.clone(), ((end - 1).max(0), FIRST_BYTES))).collect();
         for (name, found) in first_batches(link, local, last.clone()).await {

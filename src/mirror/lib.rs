@@ -62,7 +62,8 @@ impl Mirrors {
     /// Starts the task that follows the metadata.
     pub fn start(parts: MirrorParts) -> Arc<Mirrors> {
         let mirrors = Arc::new(Mirrors { parts: Arc::new(parts), running: Mutex::default() });
-        let (of_task, mut images) = (mirrors.clone(), mirrors.parts.metadata.watch());
+        let of_task = mirrors.clone();
+        let mut images = mirrors.parts.metadata.watch();
         spawn_vital(&mirrors.parts.env, "mirrors", async move {
             loop {
                 let image = images.borrow_and_update().clone();
@@ -105,7 +106,8 @@ impl Mirrors {
                 copying: None,
                 syncing: None,
             });
-            let (env, status) = (&self.parts.env, &mirror.status);
+            let env = &self.parts.env;
+            let status = &mirror.status;
             let link = || {
                 let link = MirrorLink::new(&self.parts, name, definition, status);
                 link.inspect_err(|why| status.note_unusable(name, why)).ok()

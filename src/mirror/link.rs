@@ -75,8 +75,11 @@ impl MirrorLink {
         status: &Arc<MirrorStatus>,
     ) -> Result<Arc<MirrorLink>, String> {
         let settings = MirrorSettings::read(&parts.env, &parts.config.load(), name, &definition.source)?;
-        let (source, cluster_id) = (settings.client(), definition.cluster_id.clone());
-        let (parts, name, status) = (parts.clone(), name.to_owned(), status.clone());
+        let source = settings.client();
+        let cluster_id = definition.cluster_id.clone();
+        let parts = parts.clone();
+        let name = name.to_owned();
+        let status = status.clone();
         Ok(Arc::new(MirrorLink { parts, name, cluster_id, settings, source, status }))
     }
 

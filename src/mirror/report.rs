@@ -42,7 +42,8 @@ pub fn mirror(
             .map(|it| MirrorProgress { lag: it.lag.filter(|_| !note.is_halted()), ..it }),
         };
         let partitions = (0..count as PartitionIndex).map(partition).collect();
-        let (name, failback) = (topic.name.to_string(), Failback::running(image, topic).map(|it| it.phase));
+        let name = topic.name.to_string();
+        let failback = Failback::running(image, topic).map(|it| it.phase);
         MirroredTopicFacts { name, state: note.state, is_forced: note.is_forced, failback, partitions }
     };
     let sync = |sync: SyncStatus| MirrorSyncFacts {

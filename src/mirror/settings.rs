@@ -110,7 +110,8 @@ impl MirrorSettings {
         let choice = |what: &str| {
             NameChoice::new(what, &values.list(&format!("{what}.include")), &values.list(&format!("{what}.exclude")))
         };
-        let (client_id, wait_ms) = (values.text("client.id"), values.number("fetch.wait.max.ms", 60_000)?);
+        let client_id = values.text("client.id");
+        let wait_ms = values.number("fetch.wait.max.ms", 60_000)?;
         let timeout_ms = values.number("request.timeout.ms", 600_000)?;
         Ok(MirrorSettings {
             bootstrap: values.addresses()?,

@@ -50,7 +50,8 @@ impl SourceView {
     pub async fn of(link: &MirrorLink, source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
         let view = SourceView::ask(source, topics).await?;
         if view.cluster_id != link.cluster_id {
-            let (found, wanted) = (&view.cluster_id, &link.cluster_id);
+            let found = &view.cluster_id;
+            let wanted = &link.cluster_id;
             return Err(format!("the source address belongs to cluster {found:?}, expected {wanted}"));
         }
         view.check_other_cluster(&link.parts, source).await.map(|()| view)

@@ -119,7 +119,8 @@ mod tests {
 
     /// One topic with replicas on brokers 0 and 1.
     fn view(epoch: LeaderEpoch) -> SourceView {
-        let (brokers, partitions) = ([0, 1].into(), vec![(0, epoch)]);
+        let brokers = [0, 1].into();
+        let partitions = vec![(0, epoch)];
         let topic = ViewedTopic { id: KafkaUuid(0), is_internal: false, factor: 2, brokers, partitions };
         SourceView { topics: [("orders".into(), Ok(topic))].into(), ..SourceView::default() }
     }

@@ -41,7 +41,8 @@ fn partitions(topic: &Topic) {
     set(&table::TOPIC_PARTITIONS, &[&topic.name], topic.partitions.len() as f64);
     for (index, partition) in topic.partitions.iter().enumerate() {
         let labels: &[&str] = &[&topic.name, &index.to_string()];
-        let (isr, replicas) = (partition.isr.len(), partition.replicas.len());
+        let isr = partition.isr.len();
+        let replicas = partition.replicas.len();
         set(&table::TOPIC_LEADER, labels, f64::from(partition.leader.map_or(-1, |leader| leader.0)));
         set(&table::TOPIC_REPLICAS, labels, replicas as f64);
         set(&table::TOPIC_ISR, labels, isr as f64);

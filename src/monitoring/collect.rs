@@ -252,7 +252,10 @@ impl Collector {
     fn partitions(&self, image: &ClusterImage) {
         let mut topics: BTreeMap<&str, Sums> = BTreeMap::new();
         let hosted = self.services.partitions.all();
-        let (mut led, mut offline, mut producers, mut lag_max) = (0, 0, 0, 0);
+        let mut led = 0;
+        let mut offline = 0;
+        let mut producers = 0;
+        let mut lag_max = 0;
         let open_ms_max = i64::from(self.services.config.load().broker().transaction_max_timeout_ms) + LATE_BY_MS;
         let late = hosted.iter().filter(|partition| partition.has_late_transaction(open_ms_max)).count();
         set(&table::LATE_TRANSACTIONS, &[], late as f64);
@@ -395,7 +398,8 @@ impl Collector {
 
     /// Learns how far the partitions are that groups read and this broker does not host.
     async fn ask_leaders(&self, groups: &[GroupSummary]) {
-        let (services, image) = (&self.services, self.services.metadata.image());
+        let services = &self.services;
+        let image = self.services.metadata.image();
         let committed = groups.iter().flat_map(|group| &group.offsets);
         let ids = committed.filter_map(|(topic, partition, _)| id_of(&image, topic, *partition));
         let elsewhere: BTreeSet<_> = ids.filter(|id| self.hosted_high_watermark(*id).is_none()).collect();
@@ -514,7 +518,8 @@ fn replication(
 ) -> [bool; 3] {
     let index = partition.index().to_string();
     let labels: &[&str] = &[&topic.name, &index];
-    let (isr, replicas) = (registration.isr.len(), registration.replicas.len());
+    let isr = registration.isr.len();
+    let replicas = registration.replicas.len();
     let min_isr = (partition.settings().min_insync_replicas.max(1) as usize).min(replicas);
     let leads = registration.leader == Some(node);
     let states = [leads && isr < replicas, leads && isr < min_isr, leads && isr == min_isr];

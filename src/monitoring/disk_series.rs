@@ -9,7 +9,8 @@ use ottla_partitions::{DirectorySpace, DiskCare};
 
 pub(crate) fn collect(services: &Services) {
     let care = DiskCare(&services.partitions);
-    let (report, counters) = (care.report(), care.counters());
+    let report = care.report();
+    let counters = care.counters();
     let unrepairable = report.replicas.iter().filter(|replica| replica.failure.is_some()).count();
     for (metric, value) in [
         (&table::STALLED_DIRECTORIES, care.stalled().0 as u64),

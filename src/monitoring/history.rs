@@ -58,14 +58,16 @@ impl NodeHistory {
 /// A quantile of the times between two readings. As in Prometheus, times are taken to be even within their bucket.
 fn quantile_ms(before: &HistogramReading, now: &HistogramReading, quantile: f64) -> f32 {
     let rank = now.count().saturating_sub(before.count()) as f64 * quantile;
-    let (mut lower_s, mut below) = (0.0, 0.0);
+    let mut lower_s = 0.0;
+    let mut below = 0.0;
     for ((upper_s, count), (_, earlier)) in now.buckets().zip(before.buckets()) {
         let count = count.saturating_sub(earlier) as f64;
         if count >= rank && count > below {
             let width_s = if upper_s.is_finite() { upper_s - lower_s } else { 0.0 };
             return ((lower_s + width_s * (rank - below) / (count - below)) * 1000.0) as f32;
         }
-        (lower_s, below) = (upper_s, count);
+        lower_s = upper_s;
+        below = count;
     }
     0.0
 }

@@ -9,8 +9,10 @@ use ottla_network::Stats;
 use ottla_partitions::DiskCare;
 
 pub(super) fn collect(services: &Services, network: &Stats) {
-    let (memory, storage) = (services.env.memory(), services.partitions.log_dirs().memory());
-    let (shares, held_bytes) = (memory.shares(), DiskCare(&services.partitions).layout().held_bytes);
+    let memory = services.env.memory();
+    let storage = services.partitions.log_dirs().memory();
+    let shares = memory.shares();
+    let held_bytes = DiskCare(&services.partitions).layout().held_bytes;
     set(&table::MEMORY_LIMIT, &[], shares.limit_bytes as f64);
     set(&table::MEMORY_WAITING, &[], (memory.consumers.waiting() + memory.followers.waiting()) as f64);
     let image = services.metadata.image();

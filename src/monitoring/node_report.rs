@@ -35,7 +35,8 @@ impl Collector {
             // A sleep may end a moment before the clock gets there.
             let wait_ms = if wait_ms < HISTORY_STEP_MS / 10 { wait_ms + HISTORY_STEP_MS } else { wait_ms };
             env.sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
-            let (services, now) = (self.services.clone(), env.now());
+            let services = self.services.clone();
+            let now = env.now();
             let ended = env.blocking(move || {
                 let image = services.metadata.image();
                 services.clients.forget_deleted_topics(|id| image.topics.by_id(id).is_some());

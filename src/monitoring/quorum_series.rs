@@ -41,7 +41,8 @@ impl QuorumSample {
 impl QuorumWindow {
     /// Notes the counters as they are now.
     pub fn sample(&self, services: &Services) {
-        let (now, mut samples) = (QuorumSample::of(services), self.0.lock());
+        let now = QuorumSample::of(services);
+        let mut samples = self.0.lock();
         samples.retain(|sample| now.at - sample.at <= WINDOW);
         samples.push_back(now);
     }
@@ -49,7 +50,8 @@ impl QuorumWindow {
     /// Sets the series.
     pub fn collect(&self, services: &Services) {
         let metadata = &services.metadata;
-        let (is_active, standing) = (metadata.is_active(), metadata.standing());
+        let is_active = metadata.is_active();
+        let standing = metadata.standing();
         let leader = if is_active { Some(services.node) } else { metadata.active_controller().map(|(id, _)| id) };
         let index = metadata.image().index;
         flag(&table::ACTIVE_CONTROLLER, &[], is_active);
@@ -66,7 +68,8 @@ impl QuorumWindow {
             set(&table::RAFT_VOTERS, &[], state.voters.len() as f64);
             set(&table::RAFT_OBSERVERS, &[], state.observers.len() as f64);
         }
-        let (figures, read) = (metadata.quorum_figures(), |count: &AtomicU64| count.load(Ordering::Relaxed) as f64);
+        let figures = metadata.quorum_figures();
+        let read = |count: &AtomicU64| count.load(Ordering::Relaxed) as f64;
         set(&table::UNCLEAN_ELECTIONS, &[], read(&figures.unclean_elections));
         set(&table::RAFT_REQUESTS, &[], read(&figures.requests));
         set(&table::RAFT_RESPONSES, &[], read(&figures.responses));

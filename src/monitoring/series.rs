@@ -83,7 +83,8 @@ pub(super) fn histogram(metric: &Metric, readings: impl Iterator<Item = (&'stati
 impl SeriesPage {
     /// The length of the text that is left.
     pub(super) fn text_bytes(&self) -> usize {
-        let (mut bytes, mut number) = (0, String::new());
+        let mut bytes = 0;
+        let mut number = String::new();
         for (name, family) in &self.families {
             bytes += family.head.len() + 1;
             for (labels, value) in &family.series {
@@ -111,7 +112,8 @@ impl SeriesPage {
         let text_of = |index: &u32| part_of(&self.text, &self.labels[*index as usize]);
         let mut order: Vec<u32> = (0..self.labels.len() as u32).collect();
         order.sort_by_key(text_of);
-        let (mut ranks, mut distinct) = (vec![0; order.len()], Vec::new());
+        let mut ranks = vec![0; order.len()];
+        let mut distinct = Vec::new();
         for same in order.chunk_by(|one, next| text_of(one) == text_of(next)) {
             same.iter().for_each(|index| ranks[*index as usize] = distinct.len() as u32);
             distinct.push(self.labels[same[0] as usize].clone());
@@ -141,7 +143,8 @@ impl Iterator for SeriesPage {
         while part.len() < PART_BYTES
             && let Some(mut first) = self.families.first_entry()
         {
-            let (name, family) = (*first.key(), first.get_mut());
+            let name = *first.key();
+            let family = first.get_mut();
             part.push_str(&std::mem::take(&mut family.head));
             while part.len() < PART_BYTES
                 && let Some((labels, value)) = family.series.pop_front()
@@ -200,7 +203,8 @@ mod tests {
 
     fn render(set_all: &mut dyn FnMut()) -> String {
         let page = collect(set_all);
-        let (bytes, text) = (page.text_bytes(), page.collect::<String>());
+        let bytes = page.text_bytes();
+        let text = page.collect::<String>();
         assert_eq!(bytes, text.len());
         text
     }

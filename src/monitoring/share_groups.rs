@@ -65,7 +65,8 @@ fn deliveries(hosted: &HostedSharePartition) {
 fn letters(hosted: &[Arc<HostedSharePartition>]) {
     let read = |count: &AtomicU64| count.load(Ordering::Relaxed) as f64;
     for of_group in hosted.chunk_by(|one, next| one.key.group == next.key.group) {
-        let (group, letters) = (&of_group[0].key.group, &of_group[0].letters);
+        let group = &of_group[0].key.group;
+        let letters = &of_group[0].letters;
         set(&table::DEAD_LETTERS, &[group], read(&letters.records));
         set(&table::DEAD_LETTER_REQUESTS, &[group], read(&letters.requests));
         set(&table::DEAD_LETTER_FAILURES, &[group], read(&letters.failed_requests));

@@ -46,7 +46,8 @@ impl Acceptor {
         if !self.bound.controller {
             connection::reached(&mut phase, NetworkPhase::Serving).await;
         }
-        let (env, mut burst) = (&self.shared.env, bursts::Burst::default());
+        let env = &self.shared.env;
+        let mut burst = bursts::Burst::default();
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -111,7 +112,8 @@ impl Acceptor {
             return;
         };
         let used = slot.used();
-        let (acceptor, mut phase) = (Arc::clone(self), self.shared.phase.subscribe());
+        let acceptor = Arc::clone(self);
+        let mut phase = self.shared.phase.subscribe();
         self.shared.env.spawn(async move {
             let header = tokio::select! {
                 biased;
@@ -174,7 +176,8 @@ impl Acceptor {
         self.stats.open.add(1);
         let used = slot.used();
         let open = OpenConnection { _slot: slot, stats: Arc::clone(&self.stats) };
-        let (shared, security) = (Arc::clone(&self.shared), self.bound.security.clone());
+        let shared = Arc::clone(&self.shared);
+        let security = self.bound.security.clone();
         let of_connection = Arc::clone(&self.stats);
         // A load balancer's health check may reset the connection during the handshake.
         let is_health_check = self.bound.proxies.contains(address);

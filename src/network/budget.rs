@@ -140,7 +140,8 @@ impl Charge {
 
     /// Lowers the charge to `bytes`, and gives the permit to exceed the limit back.
     pub(super) fn lower_to(&mut self, bytes: usize) {
-        let (inner, less) = (&self.budget.0, self.bytes.saturating_sub(bytes));
+        let inner = &self.budget.0;
+        let less = self.bytes.saturating_sub(bytes);
         // The permit is released before the waiters are woken to compete for it.
         let was_overdrawn = self.overdraft.take().is_some();
         let before = inner.used.fetch_sub(less, Ordering::AcqRel);
@@ -202,7 +203,9 @@ mod tests {
     #[test]
     fn one_overdraws_and_the_others_wait_for_it() {
         let budget = Budget::new(100);
-        let (mut first, mut second, mut third) = (budget.charge(), budget.charge(), budget.charge());
+        let mut first = budget.charge();
+        let mut second = budget.charge();
+        let mut third = budget.charge();
         assert!(first.grow_to(100).now_or_never().is_some());
         assert!(second.grow_to(50).now_or_never().is_some());
         assert!(second.is_overdrawn() && !first.is_overdrawn());

@@ -39,7 +39,9 @@ mod tests {
     #[test]
     fn only_work_without_a_break_makes_way() {
         for (work, gap, expected) in [(WORK_MAX / 10, BREAK, 9), (5 * BREAK, BREAK, 99), (WORK_MAX, 2 * BREAK, 0)] {
-            let (mut burst, mut now, mut made_way) = (Burst::default(), Env::real().now(), 0);
+            let mut burst = Burst::default();
+            let mut now = Env::real().now();
+            let mut made_way = 0;
             for _ in 0..100 {
                 made_way += u32::from(burst.must_make_way(now));
                 burst.note(work, now + work);

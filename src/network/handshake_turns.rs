@@ -61,8 +61,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_that_waits_holds_no_turn() {
-        let (env, handshakes) = (Env::real(), HandshakeTurns { turns: Semaphore::new(1), burst: Mutex::default() });
-        let (turns, first, second) = (&handshakes.turns, Notify::new(), Notify::new());
+        let env = Env::real();
+        let handshakes = HandshakeTurns { turns: Semaphore::new(1), burst: Mutex::default() };
+        let turns = &handshakes.turns;
+        let first = Notify::new();
+        let second = Notify::new();
         let mut waiting = Box::pin(handshakes.run(&env, first.notified()));
         assert!(waiting.as_mut().now_or_never().is_none());
         assert_eq!(turns.available_permits(), 1);

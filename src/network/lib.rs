@@ -136,8 +136,8 @@ impl Listeners {
         let by_listener = |(bound, _): &(BoundListener, _)| {
             Arc::new(ListenerStats { listener: Arc::clone(&bound.name), ..ListenerStats::default() })
         };
-        let (budget, fetch_budget) =
-            (Budget::new(limits.in_flight_bytes_max), Budget::new(limits.in_flight_bytes_max / 3));
+        let budget = Budget::new(limits.in_flight_bytes_max);
+        let fetch_budget = Budget::new(limits.in_flight_bytes_max / 3);
         let budgets = vec![budget.clone(), fetch_budget.clone()];
         let stats = Arc::new(Stats { listeners: self.bound.iter().map(by_listener).collect(), budgets });
         let shared = Arc::new(NetworkState {

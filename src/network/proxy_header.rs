@@ -79,7 +79,8 @@ mod tests {
 
     #[tokio::test]
     async fn anything_else_is_an_error() {
-        let (endless, short) = ([&b"PROXY "[..], &[b'x'; 200]].concat(), [SIGNATURE, b"\x21\x11\0\x01x"].concat());
+        let endless = [&b"PROXY "[..], &[b'x'; 200]].concat();
+        let short = [SIGNATURE, b"\x21\x11\0\x01x"].concat();
         for mut bytes in [&b"\0\0\0\x10request"[..], b"PROXY TCP4 a b 1 2\r\n", &endless, &short] {
             assert_eq!(read_proxy_header(&mut bytes).await.unwrap_err().kind(), io::ErrorKind::InvalidData);
         }

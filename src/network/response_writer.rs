@@ -112,7 +112,9 @@ impl ResponseWriter<'_> {
 
     async fn write(&mut self, ready: &mut ReadyResponses) -> io::Result<()> {
         let ReadyResponses { outgoing, streamed, charges, .. } = ready;
-        let (shared, connection, stream) = (self.shared, self.connection, self.stream);
+        let shared = self.shared;
+        let connection = self.connection;
+        let stream = self.stream;
         let write = async {
             while outgoing.has_remaining() {
                 if outgoing.remaining() >= WRITE_BYTES {
@@ -149,7 +151,8 @@ impl ResponseWriter<'_> {
             if let Some(written) = self.timer.timeout(Some(interval), write.as_mut()).await {
                 return written;
             }
-            let (now, written) = (env.now(), self.stream.written_bytes());
+            let now = env.now();
+            let written = self.stream.written_bytes();
             if written > moved.1 {
                 moved = (now, written);
             } else if idle_max.is_some_and(|idle_max| now - moved.0 >= idle_max) {

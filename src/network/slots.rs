@@ -158,7 +158,8 @@ mod tests {
     #[test]
     fn slots_are_counted_by_address_and_in_all() {
         let slots = Slots::default();
-        let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let one = IpAddr::from([10, 0, 0, 1]);
+        let other = IpAddr::from([10, 0, 0, 2]);
         let listener: Arc<str> = Arc::from("L");
         let first = slots.take(&listener, one, 1).unwrap();
         assert!(slots.take(&listener, one, 1).is_none());
@@ -175,7 +176,8 @@ mod tests {
     #[test]
     fn a_listener_has_a_limit_of_its_own_and_limits_change() {
         let slots = Slots::default();
-        let (listener, other): (Arc<str>, Arc<str>) = (Arc::from("L"), Arc::from("M"));
+        let listener: Arc<str> = Arc::from("L");
+        let other: Arc<str> = Arc::from("M");
         let address = IpAddr::from([10, 0, 0, 1]);
         let _held = slots.take(&listener, address, 9).unwrap();
         let limit = std::cell::Cell::new(1);
@@ -190,7 +192,8 @@ mod tests {
     #[test]
     fn the_least_recently_used_connections_are_closed_first() {
         let slots = Slots::default();
-        let (listener, safe): (Arc<str>, Arc<str>) = (Arc::from("L"), Arc::from("SAFE"));
+        let listener: Arc<str> = Arc::from("L");
+        let safe: Arc<str> = Arc::from("SAFE");
         let take = |listener, last| {
             let slot = slots.take(listener, IpAddr::from([10, 0, 0, 1]), 9).unwrap();
             slot.used().touch(last);

@@ -345,7 +345,8 @@ async fn a_client_that_stops_sending_still_gets_its_answers() {
 #[tokio::test(start_paused = true)]
 async fn a_panic_ends_its_connection_only() {
     let world = world(limits()).await;
-    let (mut one, mut other) = (world.client().await, world.client().await);
+    let mut one = world.client().await;
+    let mut other = world.client().await;
     assert_eq!(other.ask("now").await.as_deref(), Some("now"));
     assert_eq!(one.ask("panic").await, None);
     assert_eq!(other.ask("now").await.as_deref(), Some("now"));
@@ -397,7 +398,9 @@ async fn a_long_pipeline_of_mixed_requests_never_stalls() {
 #[tokio::test(start_paused = true)]
 async fn idle_connections_are_closed_and_waiting_ones_are_not() {
     let world = world(limits()).await;
-    let (mut idle, mut waiting, mut stuck) = (world.client().await, world.client().await, world.client().await);
+    let mut idle = world.client().await;
+    let mut waiting = world.client().await;
+    let mut stuck = world.client().await;
     waiting.send(b"park").await;
     stuck.stream.write_all(&[0, 0, 0, 9, 1]).await.unwrap();
     let start = world.env.now();
@@ -487,7 +490,8 @@ async fn limits_change_while_connections_wait() {
 #[tokio::test(start_paused = true)]
 async fn fewer_places_close_the_connections_silent_longest() {
     let world = world(limits()).await;
-    let (mut silent, mut busy) = (world.client().await, world.client().await);
+    let mut silent = world.client().await;
+    let mut busy = world.client().await;
     assert!(silent.try_ask().await);
     world.env.sleep(Duration::from_secs(1)).await;
     assert!(busy.try_ask().await);
@@ -516,7 +520,8 @@ async fn connections_are_paced() {
 #[tokio::test(start_paused = true)]
 async fn a_throttled_connection_is_answered_and_then_not_read() {
     let world = world(limits()).await;
-    let (mut throttled, mut other) = (world.client().await, world.client().await);
+    let mut throttled = world.client().await;
+    let mut other = world.client().await;
     let start = world.env.now();
     let elapsed_ms = || (world.env.now() - start).as_millis();
     for frame in ["park", "throttle 5000", "now"] {
@@ -555,7 +560,8 @@ async fn an_address_above_its_quota_is_turned_away() {
 #[tokio::test(start_paused = true)]
 async fn stopping_answers_what_was_asked_and_closes_the_rest() {
     let world = world(limits()).await;
-    let (mut idle, mut asking) = (world.client().await, world.client().await);
+    let mut idle = world.client().await;
+    let mut asking = world.client().await;
     asking.send(b"sleep 5000").await;
     world.settle().await;
     let start = world.env.now();
@@ -587,7 +593,8 @@ async fn big_frames_share_a_small_budget_and_all_get_through() {
     let frame = [&b"now"[..], &[b' '; 8 << 20]].concat();
     let mut clients = Vec::new();
     for _ in 0..6 {
-        let (mut client, frame) = (world.client().await, frame.clone());
+        let mut client = world.client().await;
+        let frame = frame.clone();
         clients.push(world.env.spawn(async move {
             client.send(&frame).await;
             client.answer().await.is_some()
@@ -608,7 +615,8 @@ async fn a_slow_big_frame_holds_little_and_cannot_keep_the_overdraft() {
     world.settle().await;
     assert!(world.network.in_flight_bytes() <= 1 << 21, "{}", world.network.in_flight_bytes());
     // Two more take the rest of the room and stall; the last of them holds the overdraft.
-    let (mut one, mut other) = (world.client().await, world.client().await);
+    let mut one = world.client().await;
+    let mut other = world.client().await;
     one.stream.write_all(&start_frame(9 << 20, 2 << 20)).await.unwrap();
     other.stream.write_all(&start_frame(9 << 20, 1 << 20)).await.unwrap();
     world.settle().await;

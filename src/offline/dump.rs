@@ -128,7 +128,8 @@ impl Dump<'_> {
     }
 
     fn log(&mut self, frozen: &Frozen, path: &Path, log: &NamedLog) -> Result<(), StorageFailure> {
-        let (state, partition) = (&log.state, log.state.id.partition);
+        let state = &log.state;
+        let partition = log.state.id.partition;
         self.line(
             || {
                 format!(
@@ -152,7 +153,8 @@ impl Dump<'_> {
         );
         let wanted = &self.request.offsets;
         let range = (keys::batch(log.number, 0), keys::batches_end(log.number));
-        let (from, to) = (wanted.start, wanted.end);
+        let from = wanted.start;
+        let to = wanted.end;
         frozen.scan(Family::Batches, range, &mut |row| {
             let (Some(base), Some(place)) = (keys::base_of_batch(log.number, row.key), row.batch()) else {
                 self.line(|| "malformed row".into(), || json!({"kind": "malformed"}));
@@ -245,7 +247,8 @@ impl Dump<'_> {
     fn record(&mut self, log: &NamedLog, header: &BatchHeader, record: &Record) {
         let offset = record.offset(header);
         let group = coordinator_record(log, record);
-        let (key, value) = (record.key.as_ref(), record.value.as_ref());
+        let key = record.key.as_ref();
+        let value = record.value.as_ref();
         let timestamp = record.timestamp(header);
         self.line(
             || {
@@ -281,8 +284,9 @@ impl Dump<'_> {
         let voters: Vec<String> = stored.voters.iter().map(|(node, directory)| format!("{node}@{directory}")).collect();
         self.line(
             || {
-                let (committed, purged, snapshot) =
-                    (index(stored.committed), index(stored.purged), index(stored.snapshot));
+                let committed = index(stored.committed);
+                let purged = index(stored.purged);
+                let snapshot = index(stored.snapshot);
                 format!(
                     "Metadata of cluster {}: vote {vote}; voters [{}]; committed {committed}, purged {purged}, \
                      snapshot {snapshot}; controller epoch {}, next offset {}",
@@ -315,7 +319,8 @@ impl Dump<'_> {
     }
 
     fn entry(&mut self, entry: &StoredEntry) {
-        let (index, term) = (entry.index, entry.term);
+        let index = entry.index;
+        let term = entry.term;
         let object = |what: &str, more: Value| json!({"kind": what, "index": index, "term": term, "body": more});
         match &entry.payload {
             StoredPayload::Blank => {
@@ -326,7 +331,8 @@ impl Dump<'_> {
                 || object("membership", json!(voters)),
             ),
             StoredPayload::Round { stamp, wall_ms, records, applied } => {
-                let (epoch, next) = (stamp.controller_epoch, stamp.next_offset);
+                let epoch = stamp.controller_epoch;
+                let next = stamp.next_offset;
                 let fate = if *applied { "" } else { " (stale: not applied)" };
                 self.line(
                     || {
@@ -371,7 +377,8 @@ fn metadata_record(record: &MetadataRecord) -> String {
 
 /// A record of a coordinator, decoded.
 fn coordinator_record(log: &NamedLog, record: &Record) -> Option<String> {
-    let (key, value) = (record.key.as_ref()?, record.value.as_deref());
+    let key = record.key.as_ref()?;
+    let value = record.value.as_deref();
     let shown = match &*log.topic {
         internal_topics::CONSUMER_OFFSETS => {
             GroupRecord::decode(key, value).map(|record| record.map(|record| format!("{record:?}")))

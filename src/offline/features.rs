@@ -125,7 +125,8 @@ pub fn dependencies(feature: &str) -> Result<String, String> {
     let (name, version) = feature.split_once('=').ok_or_else(|| {
         format!("Invalid feature format: {feature}. Expected format: 'feature=version' (e.g. 'group.version=1')")
     })?;
-    let (name, version) = (name.trim(), version.trim());
+    let name = name.trim();
+    let version = version.trim();
     let level: i16 = version.parse().map_err(|_| format!("Invalid version format: {version} for feature {name}"))?;
     if name == METADATA_VERSION {
         let version = VERSIONS.iter().find(|(known, ..)| *known == level).and_then(|(level, ..)| version_name(*level));

@@ -324,7 +324,8 @@ pub fn info(log_dirs: &[PathBuf]) -> (String, bool) {
     let mut directories = log_dirs.to_vec();
     directories.sort();
     directories.dedup();
-    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
     let mut first: Option<Identity> = None;
     for path in &directories {
         let shown = path.display();

@@ -86,8 +86,11 @@ impl LogCheck<'_> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Log), &mut |row| {
             match (keys::log_of(row.key), LogState::decode(row.value)) {
                 (Some(number), Some(state)) => {
-                    let (name, compacted) = (self.names.of(state.id), self.names.is_compacted(state.id));
-                    let (epochs, chunks, aborted) = (Epochs::default(), Vec::new(), BTreeMap::new());
+                    let name = self.names.of(state.id);
+                    let compacted = self.names.is_compacted(state.id);
+                    let epochs = Epochs::default();
+                    let chunks = Vec::new();
+                    let aborted = BTreeMap::new();
                     logs.insert(number, DescribedLog { number, state, name, epochs, chunks, aborted, compacted });
                 }
                 (number, _) => broken.push(format!("malformed partition log state (storage ID {number:?})")),
@@ -137,14 +140,7 @@ impl LogCheck<'_> {
         })?;
         self.other_rows(&mut broken)?;
         let next = self.format_row(&mut broken)?;
-        if let (Some(next), Some((last, _))) = (next, logs.last_key_value())
-            && *last >= next
-        {
-            broken.push(format!(
-                "the storage ID counter is too low: the next partition log would get ID {next}, but ID {last} is \
-                 already in use"
-            ));
-        }
+        broken.extend(next.zip(logs.keys().last()).and_then(|(next, last)| check_id_counter(next, *last).err()));
         for what in broken {
             self.damage(what);
         }
@@ -241,9 +237,11 @@ impl LogCheck<'_> {
         let mut producers = Producers::default();
         let chunks: Vec<&Chunk> = log.chunks.iter().chain([&log.state.open]).collect();
         let mut chunk_bytes = vec![0; chunks.len()];
-        let (frozen, counts) = (self.frozen, &mut *self.counts);
+        let frozen = self.frozen;
+        let counts = &mut *self.counts;
         let mut opener = BatchOpener { ring: self.ring, skips: self.skips_envelopes, id: log.state.id, retired: None };
-        let (rows, read_bytes) = (&self.rows, self.read_bytes);
+        let rows = &self.rows;
+        let read_bytes = self.read_bytes;
         frozen.scan(Family::Batches, range, &mut |row| {
             let Some(base) = keys::base_of_batch(log.number, row.key) else {
                 found.push(
@@ -396,7 +394,8 @@ pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, St
 fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     if header.base_offset != base || header.size_bytes() != bytes.len() {
-        let (offset, size) = (header.base_offset, header.size_bytes());
+        let offset = header.base_offset;
+        let size = header.size_bytes();
         return Err(format!(
             "the batch at offset {base} has an inconsistent header (base offset {offset}, size {size} bytes)"
         ));
@@ -467,4 +466,14 @@ fn missing_row(log: &DescribedLog, aborted: &AbortedTransaction) -> Option<Strin
 /// Where the rows of `directory` are.
 pub(super) fn rows_folder(directory: &Path) -> PathBuf {
     directory.join("records").join("rows")
+}
+
+/// Fails unless `next`, the ID of the next partition log, is above `last`, the highest ID in use.
+fn check_id_counter(next: LogNumber, last: LogNumber) -> Result<(), String> {
+    if last < next {
+        return Ok(());
+    }
+    Err(format!(
+        "the storage ID counter is too low: the next partition log would get ID {next}, but ID {last} is already in use"
+    ))
 }

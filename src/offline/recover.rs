@@ -105,7 +105,8 @@ impl Rescue {
 
     /// What will be kept and what may be lost, for the operator.
     pub fn plan(&self) -> String {
-        let (node, image) = (self.request.node, &self.stored.image);
+        let node = self.request.node;
+        let image = &self.stored.image;
         let mut lines = vec![self.state()];
         if self.request.kind == RescueKind::Rejoin {
             lines.push(format!(
@@ -130,7 +131,8 @@ impl Rescue {
             false => format!("Node {node} will become the only voter."),
         });
         lines.push("Kept:".into());
-        let (acls, users) = (image.acls.iter().count(), image.scram_credentials.iter().count());
+        let acls = image.acls.iter().count();
+        let users = image.scram_credentials.iter().count();
         lines.push(format!(
             "  {} topics with their settings, {acls} ACLs and {users} SCRAM credentials",
             image.topics.len()
@@ -175,12 +177,14 @@ impl Rescue {
 
     /// How new the metadata is: operators compare this line between nodes.
     fn state(&self) -> String {
-        let (node, image) = (self.request.node, &self.stored.image);
+        let node = self.request.node;
+        let image = &self.stored.image;
         if image.cluster_id.is_none() {
             return format!("Node {node} has no readable metadata log.");
         }
         let voters: Vec<i32> = self.stored.voters.iter().map(|(node, _)| *node).collect();
-        let (cluster, end) = (&image.cluster_id, image.index.next_offset);
+        let cluster = &image.cluster_id;
+        let end = image.index.next_offset;
         let mut state = format!(
             "Node {node} belongs to cluster {cluster} (voters {voters:?}). The node's metadata ends at offset {end}"
         );
@@ -199,7 +203,8 @@ impl Rescue {
     /// Changes the directories, tells `progress` of each step, and returns what to do next. Blocking.
     pub fn carry_out(self, progress: impl Fn(&str)) -> Result<String, String> {
         let home = &self.directories[self.home];
-        let (folder, aside) = (home.path.join("metadata"), format!("metadata-before-{}", self.recovery.now_ms));
+        let folder = home.path.join("metadata");
+        let aside = format!("metadata-before-{}", self.recovery.now_ms);
         let aside = home.path.join(aside);
         let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
         let open =
@@ -329,7 +334,8 @@ fn metadata_home(paths: &[PathBuf]) -> Result<Option<usize>, String> {
     for (index, path) in paths.iter().enumerate() {
         let survey = Survey::of(path).map_err(|error| format!("log.dirs: {}: {error}", path.display()))?;
         if let Some(other) = survey.has_metadata.then(|| home.replace(index)).flatten() {
-            let (one, other) = (path.display(), paths[other].display());
+            let one = path.display();
+            let other = paths[other].display();
             return Err(format!("log.dirs: {other} and {one} both contain node metadata"));
         }
     }

@@ -36,7 +36,8 @@ pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, Str
     }
     if manifest.directories.len() != targets.len() {
         let wanted: Vec<String> = manifest.directories.iter().map(|path| path.display().to_string()).collect();
-        let (held, given) = (wanted.len(), targets.len());
+        let held = wanted.len();
+        let given = targets.len();
         return Err(format!(
             "the backup contains {held} data directories ({}), but you specified {given}. Specify one target directory \
              for each directory in the backup",
@@ -173,7 +174,8 @@ fn put_back(source: &Path, target: &Path) -> io::Result<()> {
 fn copy_tree(source: &Path, target: &Path, wanted: &dyn Fn(&str) -> bool) -> io::Result<()> {
     for entry in fs::read_dir(source)? {
         let entry = entry?;
-        let (from, to) = (entry.path(), target.join(entry.file_name()));
+        let from = entry.path();
+        let to = target.join(entry.file_name());
         if from.is_dir() {
             backups::prepare(&to)?;
             copy_tree(&from, &to, &|_| true)?;

@@ -124,7 +124,9 @@ impl TopicBackup {
         }
         for log in &logs {
             if let Some(tiered) = image.tier.tiered(log.id).filter(|tiered| tiered.start < log.offsets.start) {
-                let (partition, from, to) = (log.id.partition, tiered.start, log.offsets.start);
+                let partition = log.id.partition;
+                let from = tiered.start;
+                let to = log.offsets.start;
                 notes.push(format!(
                     "{name}-{partition}: skipped offsets {from}..{to}, which were only in tiered storage"
                 ));
@@ -150,7 +152,9 @@ impl TopicBackup {
 /// Leaves out of `backup` what `order` has erased: from this topic, or from a later one that may have been restored
 /// from it. The offsets of another topic say nothing of this one, so then all records with those keys are left out.
 pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -> Result<(), String> {
-    let (id, topic, is_same) = (job.id, &job.topic, job.topic_id == backup.id.to_string());
+    let id = job.id;
+    let topic = &job.topic;
+    let is_same = job.topic_id == backup.id.to_string();
     let is_later = backup.logs.iter().any(|log| job.given_ms > log.newest_job_ms);
     if !matches!(job.action, JobAction::Erase | JobAction::EraseAndRetire) || !(is_same || is_later) {
         return Ok(());
@@ -164,7 +168,8 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     let mut job = job.clone();
     if !is_same {
         let unbounded = |partition| JobEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
-        (job.topic_id, job.ends) = (backup.id.to_string(), (0..backup.logs.len() as i32).map(unbounded).collect());
+        job.topic_id = backup.id.to_string();
+        job.ends = (0..backup.logs.len() as i32).map(unbounded).collect();
     }
     let hidden = |_| {
         format!(
@@ -178,7 +183,9 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
 }
 
 fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<CopiedDir>>, String> {
-    let (mut paths, mut manifests, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut paths = Vec::new();
+    let mut manifests = Vec::new();
+    let mut seen = BTreeSet::new();
     for backup in backups.iter().filter(|backup| seen.insert(backup.canonicalize().unwrap_or(backup.to_path_buf()))) {
         let manifest = Manifest::read(backup)?;
         if let Some(missing) = manifest.as_ref().and_then(|manifest| manifest.missing(backup)) {
@@ -223,9 +230,12 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
             copies.entry(partition).or_default().push(copy);
         }
     }
-    let (mut best, mut missing, mut holders) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut best = Vec::new();
+    let mut missing = Vec::new();
+    let mut holders = BTreeSet::new();
     for (partition, index) in topic.partitions.iter().zip(0..) {
-        let (name, copies) = (format!("{}-{index}", topic.name), copies.remove(&index).unwrap_or_default());
+        let name = format!("{}-{index}", topic.name);
+        let copies = copies.remove(&index).unwrap_or_default();
         let is_in_sync = |copy: &LogCopy| {
             let node = BrokerId(copy.directory.identity.node_id);
             // What counts is the ISR at the time of this copy.
@@ -349,8 +359,11 @@ impl LogCopy {
     /// has reached the end of [`LogCopy::offsets`] when all is read.
     pub fn read(&self, from: &mut Offset) -> Result<Vec<(BatchHeader, Bytes)>, String> {
         let CopiedDir { frozen, .. } = &*self.directory;
-        let (first, end) = (*from, self.offsets.end);
-        let (mut batches, mut bytes, mut damage) = (Vec::new(), 0, None);
+        let first = *from;
+        let end = self.offsets.end;
+        let mut batches = Vec::new();
+        let mut bytes = 0;
+        let mut damage = None;
         let range = (keys::batch(self.number, first), keys::batch(self.number, end));
         let scanned = frozen.scan(Family::Batches, range, &mut |row| {
             match self.batch(&row) {
@@ -439,7 +452,8 @@ impl LogCopy {
             }
             ControlFlow::Continue(())
         };
-        let (mut from, choice) = (0, RecordChoice::since(self.offsets.start));
+        let mut from = 0;
+        let choice = RecordChoice::since(self.offsets.start);
         while from < self.offsets.end {
             for (_, batch) in self.read(&mut from)? {
                 let malformed = ottla_records::visit_records(&batch, &choice, &mut replay);

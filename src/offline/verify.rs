@@ -131,7 +131,8 @@ fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report:
         }
     };
     let checked = frozen.check_tables(findings).and_then(|()| {
-        let (rows, skips_envelopes) = (rows_folder(path), ring.is_none() && path.join(RING_NOTE_FILE).exists());
+        let rows = rows_folder(path);
+        let skips_envelopes = ring.is_none() && path.join(RING_NOTE_FILE).exists();
         LogCheck { frozen: &frozen, rows, names, ring, skips_envelopes, findings, counts, read_bytes }.run()
     });
     if let Err(failure) = checked {

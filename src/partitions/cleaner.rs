@@ -70,7 +70,8 @@ impl Cleaner {
         let mut failed_before = std::mem::take(failed);
         let uncleanable = figures.uncleanable();
         let mut due: Vec<(Dirty, Arc<Partition>)> = Vec::new();
-        let (mut dirtiest, mut latest_ms) = (0.0f64, 0);
+        let mut dirtiest = 0.0f64;
+        let mut latest_ms = 0;
         for partition in self.partitions.all() {
             let health = &self.partitions.replication().health;
             let Some(Some(dirty)) = health.unless_blocked(partition.directory(), partition.dirty()).await else {
@@ -108,7 +109,8 @@ impl Cleaner {
         let threads = broker.log_cleaner_threads.max(1) as usize;
         let figures = &self.partitions.log_dirs().cleaner;
         let throttle = CleanerThrottle::new(&self.env, broker.log_cleaner_io_max_bytes_per_second);
-        let (mut slowest, mut fullest) = (Duration::ZERO, 0.0f64);
+        let mut slowest = Duration::ZERO;
+        let mut fullest = 0.0f64;
         let mut without_space = Vec::new();
         for group in due.chunks(threads) {
             let mut passes = Vec::new();
@@ -124,9 +126,11 @@ impl Cleaner {
                 progress.begin();
                 let throttle = throttle.reporting_to(progress.clone());
                 let of_pass = progress.clone();
-                let (partition, began) = (partition.clone(), self.env.now());
-                let (id, directory, context) =
-                    (partition.id(), partition.directory(), self.partitions.replication().clone());
+                let partition = partition.clone();
+                let began = self.env.now();
+                let id = partition.id();
+                let directory = partition.directory();
+                let context = self.partitions.replication().clone();
                 // In a task of its own, so that a panic does not stop the others.
                 let pass = self.env.spawn(async move {
                     let pass = context.health.unless_blocked(directory, partition.clean(keys, &throttle));

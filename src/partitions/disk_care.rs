@@ -115,7 +115,8 @@ impl<'a> DiskCare<'a> {
                 "disk watchdog",
                 StallWatch { env: of_task, directory, partitions, metadata, config }.run(),
             );
-            let ((of_task, directory, partitions, metadata, config), connector) = (parts(), connector.clone());
+            let (of_task, directory, partitions, metadata, config) = parts();
+            let connector = connector.clone();
             spawn_vital(
                 env,
                 "repair",
@@ -147,9 +148,12 @@ impl<'a> DiskCare<'a> {
     }
 
     pub fn report(self) -> DiskReport {
-        let (health, open, mut report) = (self.health(), &self.0.log_dirs().open, DiskReport::default());
+        let health = self.health();
+        let open = &self.0.log_dirs().open;
+        let mut report = DiskReport::default();
         for directory in open {
-            let (care, path) = (DirCare(directory), || absolute(&directory.path));
+            let care = DirCare(directory);
+            let path = || absolute(&directory.path);
             report.faults.extend(health.faults.lock().get(&directory.id).map(|fault| (path(), *fault)));
             report.damaged_indexes.extend(care.index_damage().map(|why| (path(), why)));
             report.damaged_files +=
@@ -168,8 +172,10 @@ impl<'a> DiskCare<'a> {
     }
 
     pub fn counters(self) -> DiskCounters {
-        let (health, log_dirs) = (self.health(), self.0.log_dirs());
-        let (counters, of) = (&health.counters, |counter: &AtomicU64| counter.load(Ordering::Relaxed));
+        let health = self.health();
+        let log_dirs = self.0.log_dirs();
+        let counters = &health.counters;
+        let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let passes = |directory: &Arc<DataDir>| health.scrub_passes.lock().get(&directory.id).copied().unwrap_or(0);
         DiskCounters {
             stalls: of(&counters.stalls),
@@ -249,7 +255,8 @@ impl<'a> DiskCare<'a> {
 
     /// Waits until the node has to restart to rebuild a damaged index, and returns the reason.
     pub async fn index_rebuild_due(self, env: &Env) -> String {
-        let (log_dirs, began) = (self.0.log_dirs(), self.0.replication().began);
+        let log_dirs = self.0.log_dirs();
+        let began = self.0.replication().began;
         loop {
             for directory in &log_dirs.open {
                 let Some(why) = DirCare(directory).index_damage() else { continue };
@@ -298,7 +305,8 @@ impl<'a> DiskCare<'a> {
 
 /// Scrubs one directory until it is closed or has failed.
 async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config: Arc<ArcSwap<Config>>) {
-    let (health, engine) = (&partitions.replication().health, directory.engine());
+    let health = &partitions.replication().health;
+    let engine = directory.engine();
     let interval = || Duration::from_millis(later_settings(&config.load()).ottla_scrub_interval_ms.unsigned_abs());
     // A step can take any time, since the operator sets the rate. So only failures count.
     let progress = SupervisedProgress::new(&env, format!("the scrubber of {}", directory.path.display()));

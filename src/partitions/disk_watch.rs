@@ -32,7 +32,8 @@ impl DiskWatch {
     }
 
     async fn watch_failures(&self) {
-        let (mut offline, log_dirs) = (BTreeSet::new(), self.partitions.log_dirs());
+        let mut offline = BTreeSet::new();
+        let log_dirs = self.partitions.log_dirs();
         loop {
             self.take_offline(&mut offline);
             if !log_dirs.open.is_empty() && offline.len() == log_dirs.open.len() {

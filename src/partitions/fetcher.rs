@@ -363,7 +363,8 @@ impl Fetcher {
     }
 
     async fn apply_response(&mut self, answer: FetchResponse) {
-        let (error, knows) = (ErrorCode::from_code(answer.error_code), private_fields::knows_durable_ends(&answer));
+        let error = ErrorCode::from_code(answer.error_code);
+        let knows = private_fields::knows_durable_ends(&answer);
         self.positions.session.answered(error, answer.session_id, knows);
         let fetched = messages::fetched(answer).unwrap_or_else(|code| {
             tracing::debug!(leader = %self.leader, %code, "replica fetch session ended, starting a new one");
@@ -371,7 +372,8 @@ impl Fetcher {
         });
         self.served_last =
             fetched.iter().rev().find(|(_, part)| part.has_records()).map(|(id, _)| *id).or(self.served_last);
-        let (assignment, mut writes) = (self.assignment.clone(), Vec::new());
+        let assignment = self.assignment.clone();
+        let mut writes = Vec::new();
         for (id, part) in fetched {
             // A partition that was not requested is ignored.
             let (Some((partition, _)), Some(at)) =
@@ -410,7 +412,9 @@ impl Fetcher {
     }
 
     fn note_outcome(&mut self, partition: &Partition, at: &FetchPosition, outcome: Result<(), FetchFailure>) {
-        let (id, now, backoff) = (partition.id(), self.env.now(), self.backoff());
+        let id = partition.id();
+        let now = self.env.now();
+        let backoff = self.backoff();
         self.positions.mark_stale(id);
         match outcome {
             // A pause must not outlast the assignment in which its write began.

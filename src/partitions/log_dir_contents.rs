@@ -47,7 +47,8 @@ impl Partitions {
             let mut log_dirs: Vec<LogDir> =
                 open.map(|directory| log_dir(directory, &hosted, is_stalled(directory))).collect();
             for lost in &partitions.log_dirs().lost {
-                let (path, logs) = (absolute(&lost.path), Vec::new());
+                let path = absolute(&lost.path);
+                let logs = Vec::new();
                 log_dirs.insert(lost.index.min(log_dirs.len()), LogDir { path, online: false, space: None, logs });
             }
             log_dirs

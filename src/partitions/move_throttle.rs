@@ -58,7 +58,8 @@ impl MoveThrottle {
             // A follower that got nothing asks again within a second. The time before the first move earns nothing.
             let saved_max = if feed.partitions.values().any(Option::is_some) { rate * 1000 } else { 0 };
             let earned = feed.allowance + rate * i128::from(now_ms.saturating_sub(feed.at_ms));
-            (feed.allowance, feed.at_ms) = (earned.min(feed.allowance.max(saved_max)), now_ms);
+            feed.allowance = earned.min(feed.allowance.max(saved_max));
+            feed.at_ms = now_ms;
             let last = feed.partitions.insert(id, Some((now_ms, produced))).flatten();
             let last = last.filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= CREDIT_PAUSE_MAX_MS);
             let credit = last.map_or(0, |(_, before)| i128::from(produced.saturating_sub(before)) * 1000);

@@ -320,7 +320,8 @@ impl Partition {
     /// True if this broker leads the partition and a transaction has been open, without a new record, for longer than
     /// `idle_ms_max`.
     pub fn has_late_transaction(&self, idle_ms_max: i64) -> bool {
-        let (now_ms, core) = (self.env.wall_ms(), self.core.lock());
+        let now_ms = self.env.wall_ms();
+        let core = self.core.lock();
         let is_late = |producer: &Producer| {
             producer.txn_first_offset.is_some() && now_ms.saturating_sub(producer.last_seen_ms) > idle_ms_max
         };

@@ -121,7 +121,8 @@ impl Reconciler {
         let accepts_loss = config.load().broker().ottla_unclean_start_enable;
         let set_aside = partitions.log_dirs().open.iter().filter(|it| !accepts_loss && DirCare(it).awaits_verdict());
         let set_aside = set_aside.map(|directory| directory.id).collect();
-        let (env, partitions) = (env.clone(), partitions.clone());
+        let env = env.clone();
+        let partitions = partitions.clone();
         Ok(Reconciler {
             env,
             partitions,
@@ -175,7 +176,8 @@ impl Reconciler {
             let given = mirrored.as_ref().map(|_| ProducerIdSpace::of(image).given).unwrap_or_default();
             let settings =
                 self.settings_of(image, &defaults, &topic, mirrored.as_ref().is_some_and(|it| it.is_closed()));
-            let (mut wanted, delay) = (BTreeSet::new(), delay_settings(image, &defaults, &topic));
+            let mut wanted = BTreeSet::new();
+            let delay = delay_settings(image, &defaults, &topic);
             for (index, registration) in topic.partitions.iter().enumerate() {
                 if !registration.replicas.contains(&self.partitions.node()) {
                     continue;
@@ -263,7 +265,8 @@ impl Reconciler {
         }
         if is_failing_back {
             // Records that are about to be dropped must neither reach the tier nor replace others.
-            (settings.remote_log_copy_disable, settings.cleanup_policy.compact) = (true, false);
+            settings.remote_log_copy_disable = true;
+            settings.cleanup_policy.compact = false;
         }
         settings.remote_storage_enable &= defaults.has_tier() && !internal_topics::is_internal(&topic.name);
         // A default of this broker may ask for compaction, which would drop tombstones of values that are in the tier.
@@ -399,7 +402,8 @@ impl Reconciler {
 
     /// True if an unclean election has given up the directory of this replica, and named one that is online.
     fn begins_anew(&self, held: &Partition, registration: &PartitionRegistration) -> bool {
-        let (node, log_dirs) = (self.partitions.node(), self.partitions.log_dirs());
+        let node = self.partitions.node();
+        let log_dirs = self.partitions.log_dirs();
         let is_online = |id: KafkaUuid| log_dirs.online().any(|directory| directory.id == id);
         let was_gone = held.assigned_directory().is_some_and(|id| !directory::is_reserved(id) && !is_online(id));
         was_gone && registration.leader == Some(node) && is_online(registration.directory(node))

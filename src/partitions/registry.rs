@@ -33,7 +33,8 @@ pub struct Partitions(Arc<Registry>);
 impl Partitions {
     /// Hosts nothing yet; the reconciler fills it.
     pub fn new(replication: Arc<ReplicationContext>, open: Vec<Arc<DataDir>>, lost: Vec<LostDir>) -> Partitions {
-        let (log_dirs, hosted) = (Arc::new(LogDirs::new(open, lost)), RwLock::default());
+        let log_dirs = Arc::new(LogDirs::new(open, lost));
+        let hosted = RwLock::default();
         Partitions(Arc::new(Registry { replication, log_dirs, hosted, reconciled: watch::Sender::new(-1) }))
     }
 
@@ -141,15 +142,18 @@ mod tests {
     #[tokio::test]
     async fn a_producer_waits_for_room_in_the_directory_of_its_partition_only() {
         let cluster = TestCluster::new(1);
-        let (env, replication) = (&cluster.env, &cluster.replicas[0].replication);
+        let env = &cluster.env;
+        let replication = &cluster.replicas[0].replication;
         let open = [1, 2].map(|id| Arc::new(data_dir(env, &MemoryDisk::new(), KafkaUuid(id))));
         let partitions = Partitions::new(replication.clone(), open.to_vec(), Vec::new());
         // The lane is a task, and does not run before this one awaits.
-        let (mut write, row) = (Write::new(), bytes::Bytes::from(vec![0; 1 << 20]));
+        let mut write = Write::new();
+        let row = bytes::Bytes::from(vec![0; 1 << 20]);
         (0..1024).for_each(|offset| write.put(Family::Batches, keys::batch(99, offset), row.clone()));
         open[0].engine().submit(write).unwrap();
         let has_room = open.each_ref().map(|directory| {
-            let (log, settings) = (directory.create_log(ID, |_| {}).ok(), cluster.partition(1).settings());
+            let log = directory.create_log(ID, |_| {}).ok();
+            let settings = cluster.partition(1).settings();
             let partition = Partition::host(env, replication, (ID, "t".into()), log, settings);
             partitions.room_for(&partition).now_or_never().is_some()
         });

@@ -99,7 +99,8 @@ impl Repairs {
     }
 
     fn due(&self) -> Vec<Arc<Partition>> {
-        let (now, mut due) = (self.env.now(), Vec::new());
+        let now = self.env.now();
+        let mut due = Vec::new();
         let known = self.health().replicas.lock().iter().map(|(id, it)| (*id, it.retry_at)).collect::<Vec<_>>();
         for (id, retry_at) in known {
             match self.partitions.hosted(id).ok().filter(|partition| partition.directory().is_some()) {
@@ -236,8 +237,10 @@ impl Repairs {
     /// Repairs as many extents as it can.
     async fn repair(&self, job: &mut RepairJob, others: &OtherReplicas) -> Result<(), RepairFailure> {
         let id = job.repair.partition.id();
-        let (registration, brokers) = (self.registration(id).unwrap_or_default(), self.brokers(id));
-        let (mut lacking, mut local_failure) = (BTreeMap::<BrokerId, NoCopy>::new(), None);
+        let registration = self.registration(id).unwrap_or_default();
+        let brokers = self.brokers(id);
+        let mut lacking = BTreeMap::<BrokerId, NoCopy>::new();
+        let mut local_failure = None;
         for (extent, live) in std::mem::take(&mut job.extents) {
             match replace(&job.repair, (&extent, &live), (&brokers, others)).await {
                 Ok(Ok(())) => {
@@ -269,10 +272,12 @@ impl Repairs {
 
     /// True if one of the in-sync `sources` can read all of its log. Continues where the last round has stopped.
     async fn find_source(&self, job: &mut RepairJob, sources: &[BrokerId], others: &OtherReplicas) -> bool {
-        let (partition, deadline) = (job.repair.partition.clone(), self.env.now() + SCAN_TIME);
+        let partition = job.repair.partition.clone();
+        let deadline = self.env.now() + SCAN_TIME;
         let local_start = partition.tier_figures().map(|it| it.local_start);
         let start = local_start.or(partition.offsets_if_any().map(|it| it.log_start)).unwrap_or(0);
-        let (id, replicas) = (partition.id(), &self.health().replicas);
+        let id = partition.id();
+        let replicas = &self.health().replicas;
         for &broker in sources {
             let reached = replicas.lock().get(&id).and_then(|damage| damage.readable_to.get(&broker).copied());
             let mut next = reached.unwrap_or(0).max(start);
@@ -310,11 +315,13 @@ impl Repairs {
 
     /// Records the outcome of an attempt, and lets the replica rejoin.
     fn finish(&self, job: &RepairJob, failure: Option<RepairFailure>) {
-        let (partition, health) = (&job.repair.partition, self.health());
+        let partition = &job.repair.partition;
+        let health = self.health();
         let has_resumed = {
             let mut replicas = health.replicas.lock();
             let damage = replicas.entry(partition.id()).or_default();
-            (damage.unreadable, damage.is_continued) = (job.unreadable(), false);
+            damage.unreadable = job.unreadable();
+            damage.is_continued = false;
             damage.retry_at = failure.as_ref().filter(|_| damage.skip.is_none()).map(|_| self.env.now() + RETRY_PAUSE);
             damage.failure = failure;
             let has_resumed = damage.failure.is_none() && std::mem::take(&mut damage.has_failed_read);
@@ -335,7 +342,9 @@ impl Repairs {
 
     /// Deletes the records that were set aside once their replicas are in sync again, or need the space.
     async fn settle_set_aside(&self) {
-        let (health, node, directory) = (self.health(), self.partitions.node(), self.directory.clone());
+        let health = self.health();
+        let node = self.partitions.node();
+        let directory = self.directory.clone();
         if health.missing_logs.lock().as_ref().is_none_or(|logs| !logs.is_empty()) {
             return;
         }

@@ -105,8 +105,10 @@ impl StallJudge {
 impl StallWatch {
     /// Watches until the directory has failed.
     pub(crate) async fn run(self) {
-        let (mut judge, health) = (StallJudge::default(), &self.partitions.replication().health);
-        let (mut probe, mut resigning) = (None::<JoinHandle<()>>, None::<JoinHandle<()>>);
+        let mut judge = StallJudge::default();
+        let health = &self.partitions.replication().health;
+        let mut probe = None::<JoinHandle<()>>;
+        let mut resigning = None::<JoinHandle<()>>;
         let mut last_write = (0, self.env.now());
         let mut full_since = None;
         while self.directory.engine().failure().is_none() {
@@ -114,7 +116,9 @@ impl StallWatch {
             let timeout = Duration::from_millis(timeout.unsigned_abs()).min(Duration::from_secs(86_400));
             let tick = if timeout.is_zero() { TICK_MAX } else { (timeout / 8).clamp(TICK_MIN, TICK_MAX) };
             self.env.sleep(if judge.is_overdue && judge.fault.is_none() { tick / 4 } else { tick }).await;
-            let (now, commits, before) = (self.env.now(), self.directory.engine().groups(), judge.fault);
+            let now = self.env.now();
+            let commits = self.directory.engine().groups();
+            let before = judge.fault;
             let is_due = !timeout.is_zero() && now >= last_write.1 + timeout / 2;
             if matches!(before, Some(DirectoryFault::ReadsFail | DirectoryFault::Probation)) {
                 // No client reads now, so only this shows whether the errors have ended.
@@ -122,7 +126,8 @@ impl StallWatch {
             } else if commits != last_write.0 {
                 last_write = (commits, now);
             } else if is_due && probe.as_ref().is_none_or(JoinHandle::is_finished) {
-                (probe, last_write.1) = (Some(self.probe()), now);
+                probe = Some(self.probe());
+                last_write.1 = now;
             }
             let reading = self.read();
             let fault = judge.judge(reading, timeout, now);
@@ -176,7 +181,8 @@ impl StallWatch {
     }
 
     fn probe(&self) -> JoinHandle<()> {
-        let (env, directory) = (self.env.clone(), self.directory.clone());
+        let env = self.env.clone();
+        let directory = self.directory.clone();
         let probe = move || {
             DirCare(&directory).can_read();
             DirCare(&directory).probe();
@@ -185,7 +191,8 @@ impl StallWatch {
     }
 
     fn read(&self) -> DiskReading {
-        let (care, (age, has_other_voters)) = (DirCare(&self.directory), pending_write(&self.metadata));
+        let care = DirCare(&self.directory);
+        let (age, has_other_voters) = pending_write(&self.metadata);
         self.partitions.replication().health.is_metadata_blocked.store(age >= TICK_MAX / 2, Ordering::Relaxed);
         let metadata_age = if has_other_voters { age } else { Duration::ZERO };
         DiskReading {
@@ -200,11 +207,14 @@ impl StallWatch {
     /// that have yet to leave their ISR.
     fn withdraw(&self, fault: Option<DirectoryFault>) -> (usize, Vec<TopicIdPartition>) {
         let fault = fault.filter(|_| !sabotage::on_in_repair(RepairSabotage::StallIgnored));
-        let (image, node, health) =
-            (self.metadata.image(), self.partitions.node(), &self.partitions.replication().health);
-        let (mut withdrawn, mut leaving) = (0, Vec::new());
+        let image = self.metadata.image();
+        let node = self.partitions.node();
+        let health = &self.partitions.replication().health;
+        let mut withdrawn = 0;
+        let mut leaving = Vec::new();
         for partition in self.partitions.all() {
-            let (id, home) = (partition.id(), partition.directory());
+            let id = partition.id();
+            let home = partition.directory();
             // A log may have moved out of this directory since it was withdrawn.
             if home != Some(self.directory.id) {
                 if !home.is_some_and(|home| health.faults.lock().contains_key(&home)) {
@@ -226,7 +236,8 @@ impl StallWatch {
     }
 
     fn publish(&self, before: Option<DirectoryFault>, fault: Option<DirectoryFault>) {
-        let (health, path) = (&self.partitions.replication().health, self.directory.path.display());
+        let health = &self.partitions.replication().health;
+        let path = self.directory.path.display();
         let is_acute = |fault: Option<DirectoryFault>| fault.is_some_and(|it| it != DirectoryFault::Probation);
         match fault {
             Some(fault) => drop(health.faults.lock().insert(self.directory.id, fault)),
@@ -259,7 +270,8 @@ mod tests {
 
     /// The verdict of each second, for writes that hang during the given seconds.
     fn verdicts(hangs: &[std::ops::Range<u64>], timeout: Duration) -> Vec<Option<DirectoryFault>> {
-        let (mut judge, began) = (StallJudge::default(), Env::real().now());
+        let mut judge = StallJudge::default();
+        let began = Env::real().now();
         let verdict = |second: u64| {
             let age = hangs.iter().find(|hang| hang.contains(&second)).map_or(0, |hang| second - hang.start);
             let ages = PerIo { writes: Duration::from_secs(age), reads: Duration::ZERO };
@@ -284,7 +296,8 @@ mod tests {
 
     #[test]
     fn a_read_error_is_a_fault_for_half_of_the_timeout() {
-        let (mut judge, began) = (StallJudge::default(), Env::real().now());
+        let mut judge = StallJudge::default();
+        let began = Env::real().now();
         let reading = DiskReading { unreadable_files: 1, ..DiskReading::default() };
         let verdicts = [0, 3, 4, 20].map(|second| judge.judge(reading, TIMEOUT, began + Duration::from_secs(second)));
         assert_eq!(verdicts, [Some(ReadsFail), Some(ReadsFail), Some(Probation), None]);

@@ -74,7 +74,9 @@ impl StoredLogs {
                 place if place == choice.replaced => found.replaced = Some(log),
                 _ if choice.obsolete.contains(&at) => found.obsolete.push(log),
                 _ => {
-                    let (id, directory, role) = (log.id(), log.directory(), log.role());
+                    let id = log.id();
+                    let directory = log.directory();
+                    let role = log.role();
                     tracing::error!(
                         log = ?id, %directory, ?role,
                         "partition found in several log directories, ignoring this copy"

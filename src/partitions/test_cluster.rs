@@ -215,7 +215,10 @@ pub(super) fn batch(records: usize) -> Bytes {
 
 /// Reads from any replica, whatever its epoch.
 pub(super) fn read_request(from: Offset, isolation: Isolation) -> ReadRequest {
-    let (leader_epoch, last_fetched_epoch, leader_only) = (-1, -1, false);
-    let (bytes_max, at_least_one) = (1 << 20, true);
+    let leader_epoch = -1;
+    let last_fetched_epoch = -1;
+    let leader_only = false;
+    let bytes_max = 1 << 20;
+    let at_least_one = true;
     ReadRequest { from, bytes_max, at_least_one, isolation, leader_epoch, last_fetched_epoch, leader_only }
 }

@@ -32,7 +32,8 @@ pub struct TopicKeys {
 impl TopicKeys {
     pub fn new(env: &Env, partitions: &Partitions) -> TopicKeys {
         let (topics, settings, gone, missing) = Default::default();
-        let (env, partitions) = (env.clone(), partitions.clone());
+        let env = env.clone();
+        let partitions = partitions.clone();
         TopicKeys { env, partitions, config: None, topics, settings, latest_job: 0, gone, missing, failure: None }
     }
 
@@ -40,7 +41,8 @@ impl TopicKeys {
     pub async fn follow(&mut self, image: &ClusterImage, config: Arc<Config>) {
         let mut wanted: BTreeMap<_, _> = self.gone.drain(..).map(|topic| (topic, None)).collect();
         for topic in self.changed(image, &config) {
-            let (node, held) = (self.partitions.node(), self.generation(topic.id));
+            let node = self.partitions.node();
+            let held = self.generation(topic.id);
             let is_encrypted = config.encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name));
             let is_here = || held.is_some() || topic.partitions.iter().any(|it| it.replicas.contains(&node));
             let generation = (is_encrypted && is_here()).then(|| image.orders.key_generation(topic.id));
@@ -114,7 +116,8 @@ impl TopicKeys {
         } else {
             changed = image.topics.iter().cloned().collect();
         }
-        (self.topics, self.settings) = (image.topics.clone(), image.settings.clone());
+        self.topics = image.topics.clone();
+        self.settings = image.settings.clone();
         self.latest_job = image.orders.latest();
         changed
     }

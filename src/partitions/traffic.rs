@@ -72,7 +72,8 @@ impl RecentTraffic {
         ended: impl Fn(TopicIdPartition) -> Option<TrafficCounts>,
     ) -> TrafficCounts {
         let (since_ms, noted) = std::mem::replace(&mut *self.running.lock(), (now_ms, Vec::new()));
-        let (mut counts, mut sums) = (BTreeMap::new(), TrafficCounts::default());
+        let mut counts = BTreeMap::new();
+        let mut sums = TrafficCounts::default();
         for (id, before) in noted {
             let Some(traffic) = ended(id).map(|now| now.since(before)) else { continue };
             // A partition that was removed and hosted again is in the list twice.
@@ -145,7 +146,8 @@ mod tests {
 
     #[test]
     fn a_period_has_what_changed_in_it_and_visits_nothing_else() {
-        let (traffic, meters) = (RecentTraffic::default(), [PartitionMeters::default(), PartitionMeters::default()]);
+        let traffic = RecentTraffic::default();
+        let meters = [PartitionMeters::default(), PartitionMeters::default()];
         let of = |id: TopicIdPartition| &meters[id.partition as usize];
         let produce = |partition, bytes| {
             let id = TopicIdPartition { topic: KafkaUuid(1), partition };

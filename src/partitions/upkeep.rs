@@ -43,7 +43,8 @@ impl StorageUpkeep {
             pause = match directory.keep_up(&self.env, self.rules(directory)).await {
                 Ok(true) => Duration::ZERO,
                 Err(failure) if !directory.engine().is_closed() => {
-                    let (directory, reason) = (directory.path.display(), failure.0);
+                    let directory = directory.path.display();
+                    let reason = failure.0;
                     tracing::warn!(%directory, reason, "storage maintenance failed, retrying");
                     (2 * pause).clamp(PAUSE, FAILED_PAUSE_MAX)
                 }
@@ -53,8 +54,11 @@ impl StorageUpkeep {
     }
 
     fn rules(&self, directory: &DataDir) -> UpkeepRules {
-        let (config, partitions, id) = (self.config.load(), self.partitions.clone(), directory.id);
-        let (settings, time) = (config.broker(), |ms: i64| Duration::from_millis(ms.unsigned_abs()));
+        let config = self.config.load();
+        let partitions = self.partitions.clone();
+        let id = directory.id;
+        let settings = config.broker();
+        let time = |ms: i64| Duration::from_millis(ms.unsigned_abs());
         let directories = self.partitions.log_dirs().open.len() as u64;
         UpkeepRules {
             seal_delay: time(settings.ottla_seal_delay_ms),

@@ -117,7 +117,8 @@ fn fresh(env: &Env, client: &KerberosClient, service: &KerberosName) -> Option<A
 }
 
 fn keep(env: &Env, client: &KerberosClient, service: KerberosName, ticket: KerberosTicket) -> Arc<KerberosTicket> {
-    let (ticket, mut tickets) = (Arc::new(ticket), client.tickets.lock());
+    let ticket = Arc::new(ticket);
+    let mut tickets = client.tickets.lock();
     tickets.retain(|_, ticket| env.wall_ms() < ticket.end_ms);
     tickets.insert(service, Arc::clone(&ticket));
     ticket

@@ -217,7 +217,8 @@ impl Peer {
     /// Sends a request whose answer is of no interest, behind earlier ones. It is dropped if the queue is full.
     pub fn post<Q: Request>(&self, version: i16, request: &Q, deadline: Duration) {
         let Ok(body) = encode(version, request) else { return };
-        let (deadline, answer) = (self.env.now() + deadline, oneshot::channel().0);
+        let deadline = self.env.now() + deadline;
+        let answer = oneshot::channel().0;
         let _ =
             self.calls.try_send(QueuedRequest { api_key: Q::KEY, version, body, deadline, answer, is_posted: true });
     }
@@ -362,7 +363,8 @@ impl PeerConnection {
         in_flight: &mut VecDeque<InFlight>,
     ) -> Option<String> {
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let (mut incoming, mut outgoing) = (FrameBuffer::new(), BytesMut::new());
+        let mut incoming = FrameBuffer::new();
+        let mut outgoing = BytesMut::new();
         let env = self.connector.env.clone();
         self.send(first, &mut outgoing, in_flight);
         let mut flushed = true;
@@ -485,7 +487,8 @@ mod tests {
             let env = Env::simulated(1, 0, network.host("server"));
             let listener = env.net().bind("", 1).await.unwrap();
             let connections = Arc::new(AtomicUsize::new(0));
-            let (spawner, count) = (env.clone(), connections.clone());
+            let spawner = env.clone();
+            let count = connections.clone();
             env.spawn(async move {
                 loop {
                     let (stream, _) = listener.accept().await.unwrap();

@@ -65,8 +65,8 @@ pub async fn log_in_signed(
     signer: &dyn LoginSigner,
     host: &str,
 ) -> io::Result<Option<Duration>> {
-    let (mut connection, mechanism) =
-        (LoginConnection { stream, correlation_id: 0, session_ms: 0 }, signer.mechanism());
+    let mut connection = LoginConnection { stream, correlation_id: 0, session_ms: 0 };
+    let mechanism = signer.mechanism();
     let message = signer.message(host).await.map_err(refused)?;
     connection.shake_hands(mechanism).await?;
     let response = connection.token(message).await?;

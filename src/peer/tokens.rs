@@ -75,8 +75,8 @@ async fn renew(env: Env, source: Arc<TokenSource>) -> Result<(), String> {
     };
     let now_ms = env.wall_ms();
     let life_ms = bearer::expiry_ms(&token).map_or(LIFE_MS_UNKNOWN, |end| end.saturating_sub(now_ms)).max(KEPT_MS_MIN);
-    let (renew_ms, expires_ms) =
-        (now_ms.saturating_add((life_ms as f64 * source.window) as i64), now_ms.saturating_add(life_ms));
+    let renew_ms = now_ms.saturating_add((life_ms as f64 * source.window) as i64);
+    let expires_ms = now_ms.saturating_add(life_ms);
     source.held.store(Some(Arc::new(HeldToken { token: Secret(token.into_bytes()), renew_ms, expires_ms })));
     Ok(())
 }

@@ -70,7 +70,8 @@ fn lasting(why: impl Display) -> WebFailure {
 
 /// The body of the answer. Failures that may pass are tried again, as `access` says.
 pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, String> {
-    let (deadline, mut pause) = (env.now() + access.backoff_max, access.backoff);
+    let deadline = env.now() + access.backoff_max;
+    let mut pause = access.backoff;
     let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
     loop {
         match Box::pin(exchange.follow()).await.and_then(judged) {
@@ -325,10 +326,8 @@ impl WebTarget {
         };
         let written = uri.host().ok_or_else(|| lasting("the URL has no host"))?;
         let authority = uri.port_u16().map_or_else(|| written.to_owned(), |port| format!("{written}:{port}"));
-        let (host, port) = (
-            written.trim_matches(['[', ']']).to_owned(),
-            uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 }),
-        );
+        let host = written.trim_matches(['[', ']']).to_owned();
+        let port = uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         Ok(WebTarget { uri, is_encrypted, authority, host, port })
     }
 

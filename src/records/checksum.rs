@@ -18,14 +18,18 @@ const OVERFLOW: &[[u32; 256]; 4] = &overflow();
 /// Multiplies as integers, every fourth bit at a time, so that no carry reaches the next bit that counts.
 const fn product(one: u32, other: u32) -> u32 {
     const EVERY_FOURTH: u64 = 0x1111_1111_1111_1111;
-    let (mut wide, mut pair) = (0, 0);
+    let mut wide = 0;
+    let mut pair = 0;
     while pair < 16 {
-        let (first, second) = (pair / 4, pair % 4);
+        let first = pair / 4;
+        let second = pair % 4;
         let part = (one as u64 & EVERY_FOURTH << first) * (other as u64 & EVERY_FOURTH << second);
         wide ^= part & EVERY_FOURTH << ((first + second) % 4);
         pair += 1;
     }
-    let (mut product, above, mut place) = ((wide >> 31) as u32, (wide << 1).to_le_bytes(), 0);
+    let mut product = (wide >> 31) as u32;
+    let above = (wide << 1).to_le_bytes();
+    let mut place = 0;
     while place < OVERFLOW.len() {
         product ^= OVERFLOW[place][above[place] as usize];
         place += 1;
@@ -34,10 +38,13 @@ const fn product(one: u32, other: u32) -> u32 {
 }
 
 const fn overflow() -> [[u32; 256]; 4] {
-    let (mut overflow, mut entry) = ([[0; 256]; 4], 0);
+    let mut overflow = [[0; 256]; 4];
+    let mut entry = 0;
     while entry < 4 * 256 {
-        let (place, byte) = (entry / 256, entry % 256);
-        let (mut moved, mut bits) = ((byte as u32) << (8 * place), 0);
+        let place = entry / 256;
+        let byte = entry % 256;
+        let mut moved = (byte as u32) << (8 * place);
+        let mut bits = 0;
         while bits < 32 {
             moved = (moved >> 1) ^ (POLYNOMIAL & (moved & 1).wrapping_neg());
             bits += 1;
@@ -50,7 +57,8 @@ const fn overflow() -> [[u32; 256]; 4] {
 
 const fn powers() -> [[u32; 256]; size_of::<usize>()] {
     let mut powers = [[ONE; 256]; size_of::<usize>()];
-    let (mut place, mut step) = (0, ONE >> 8);
+    let mut place = 0;
+    let mut step = ONE >> 8;
     while place < powers.len() {
         let mut digit = 1;
         while digit < 256 {

@@ -430,7 +430,8 @@ impl Read for BlockReader<'_> {
             let Some(filled) = self.next_block()? else {
                 return Ok(0);
             };
-            (self.at, self.filled) = (0, filled);
+            self.at = 0;
+            self.filled = filled;
         }
         let count = out.len().min(self.filled - self.at);
         out[..count].copy_from_slice(&self.block[self.at..self.at + count]);
@@ -474,7 +475,8 @@ fn lz4_framing(rest: &mut &[u8]) -> io::Result<Framing> {
         return Err(invalid("LZ4 frame header checksum mismatch"));
     }
     let block_bytes_max = 1 << (8 + 2 * usize::from(size_code));
-    let (block_checksums, content_checksum) = (flags & 0b0001_0000 != 0, flags & 0b0000_0100 != 0);
+    let block_checksums = flags & 0b0001_0000 != 0;
+    let content_checksum = flags & 0b0000_0100 != 0;
     Ok(Framing::Lz4 { block_bytes_max, block_checksums, content_checksum })
 }
 

@@ -38,8 +38,8 @@ pub fn due_ms(batch: &BatchHeader, record: &Record, delay_ms: i64) -> WallMillis
 /// Rejects a well-formed batch with a record that has no valid due time, or that the target would reject.
 pub fn check_due(batch: &Bytes, rules: &DueRules) -> Result<(), ProduceRefused> {
     let header = BatchHeader::parse(batch)?;
-    let (choice, mut indexes) =
-        (RecordChoice { offsets: i64::MIN..=i64::MAX, record_bytes_max: rules.target_bytes_max }, 0..);
+    let choice = RecordChoice { offsets: i64::MIN..=i64::MAX, record_bytes_max: rules.target_bytes_max };
+    let mut indexes = 0..;
     let fault = visit_bounded(batch, &choice, usize::MAX, |record| {
         let checked = record.map_err(|_| rules.too_large()).and_then(|record| rules.check(&header, &record));
         indexes.next().zip(checked.err()).map_or(ControlFlow::Continue(()), ControlFlow::Break)
@@ -74,7 +74,8 @@ impl DueRules {
             None => record.timestamp(batch),
         };
         if due_ms > latest_ms {
-            let (due, most) = (timestamp_text(due_ms), time_span(self.delay_ms_max));
+            let due = timestamp_text(due_ms);
+            let most = time_span(self.delay_ms_max);
             return Err(format!(
                 "The record is due at {due}, but ottla.delay.max.ms allows a delay of at most {most}."
             ));

@@ -70,7 +70,8 @@ impl<'a> LongSnappy<'a> {
             return Err(broken("has an invalid back-reference"));
         }
         // A copy may overlap what it writes.
-        let (from, end) = (self.decoded.len() - distance, self.decoded.len() + length);
+        let from = self.decoded.len() - distance;
+        let end = self.decoded.len() + length;
         while self.decoded.len() < end {
             let count = (end - self.decoded.len()).min(self.decoded.len() - from);
             self.decoded.extend_from_within(from..from + count);

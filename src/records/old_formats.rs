@@ -27,13 +27,15 @@ pub fn upgrade(log: Bytes, epoch_before: LeaderEpoch) -> Result<Bytes, BatchErro
     let mut epoch = epoch_before.max(0);
     let mut out = BytesMut::new();
     // `log[..copied]` is in `out`; `log[copied..read]` is v2.
-    let (mut copied, mut read) = (0, 0);
+    let mut copied = 0;
+    let mut read = 0;
     while let Some(entry) = first_entry(&log[read..])? {
         if entry[layout::MAGIC] as i8 == MAGIC {
             let header = BatchHeader::parse(entry)?;
             if header.leader_epoch < 0 {
                 // The epoch lies before what the CRC covers.
-                let (before, after) = (read + layout::LEADER_EPOCH, read + layout::MAGIC);
+                let before = read + layout::LEADER_EPOCH;
+                let after = read + layout::MAGIC;
                 out.extend_from_slice(&log[copied..before]);
                 out.extend_from_slice(&epoch.to_be_bytes());
                 copied = after;
@@ -92,7 +94,8 @@ impl<'a> OldMessage<'a> {
         let offset = i64::from_be_bytes(take(&mut rest)?);
         let _length_and_crc: [u8; 8] = take(&mut rest)?;
         let [magic, bits] = take(&mut rest)?;
-        let (magic, bits) = (magic as i8, i16::from(bits));
+        let magic = magic as i8;
+        let bits = i16::from(bits);
         if !matches!(magic, 0 | 1) {
             return Err(BatchError::Magic(magic));
         }
@@ -102,7 +105,8 @@ impl<'a> OldMessage<'a> {
         let id = bits & attributes::CODEC;
         let codec = Codec::from_id(id).filter(|codec| *codec != Codec::Zstd).ok_or(BatchError::Codec(id))?;
         let timestamp = if magic == 0 { NO_TIMESTAMP } else { i64::from_be_bytes(take(&mut rest)?) };
-        let (key, value) = (field(&mut rest)?, field(&mut rest)?);
+        let key = field(&mut rest)?;
+        let value = field(&mut rest)?;
         if !rest.is_empty() {
             return Err(BatchError::Record("legacy message has trailing bytes"));
         }
@@ -143,7 +147,9 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
     let mut record = BytesMut::new();
     // The offset and timestamp of the first message, as it has them.
     let mut first = None;
-    let (mut last_delta, mut max_timestamp, mut records_count) = (-1, NO_TIMESTAMP, 0);
+    let mut last_delta = -1;
+    let mut max_timestamp = NO_TIMESTAMP;
+    let mut records_count = 0;
     while !rest.is_empty() {
         let inner = first_entry(rest)?.ok_or(CUT_SHORT)?;
         rest = &rest[inner.len()..];
@@ -158,7 +164,9 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
         Fields { offset_delta, timestamp_delta: timestamp.wrapping_sub(first_timestamp), key, value, headers: &[] }
             .put(&mut record);
         body.write(&record)?;
-        (last_delta, max_timestamp, records_count) = (offset_delta, max_timestamp.max(timestamp), records_count + 1);
+        last_delta = offset_delta;
+        max_timestamp = max_timestamp.max(timestamp);
+        records_count = records_count + 1;
     }
     let (first_offset, base_timestamp) = first.ok_or(BatchError::Record("compressed message has no inner messages"))?;
     let base_offset = if outer.magic == 0 { first_offset } else { outer.offset.saturating_sub(i64::from(last_delta)) };

@@ -102,7 +102,8 @@ pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset
 /// the first record that is out of order.
 pub fn find_disorder(batch: &[u8]) -> Result<Option<i32>, BatchError> {
     let header = header_v2(batch)?;
-    let (mut before, mut found) = (-1, None);
+    let mut before = -1;
+    let mut found = None;
     scan(&header, batch, usize::MAX, |glance| {
         if glance.offset_delta <= before || glance.offset_delta > header.last_offset_delta {
             found = Some(glance.offset_delta);
@@ -458,7 +459,8 @@ impl Stream<'_> {
     /// Decodes the next bytes once the window is used up; false at the end.
     fn refill(&mut self) -> Result<bool, BatchError> {
         self.passed += self.filled as u64;
-        (self.at, self.filled) = (0, 0);
+        self.at = 0;
+        self.filled = 0;
         self.filled = loop {
             match self.reader.read(self.window) {
                 Ok(count) => break count,

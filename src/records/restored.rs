@@ -105,7 +105,8 @@ fn check_header(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
 
 /// Every record parses, and their offsets rise within those of the batch.
 fn check_records(header: &BatchHeader, bytes: &[u8], decoded_bytes_max: usize) -> Result<(), BatchError> {
-    let (mut before, mut in_order) = (-1, true);
+    let mut before = -1;
+    let mut in_order = true;
     record::scan(header, bytes, decoded_bytes_max, |glance| {
         in_order &= before < glance.offset_delta && glance.offset_delta <= header.last_offset_delta;
         before = glance.offset_delta;

@@ -231,7 +231,8 @@ fn exceeds(bytes: usize, most: i32) -> bool {
 
 /// Counts that agree, no control batch, and a sequence where there is a producer.
 fn check_header(header: &BatchHeader) -> Result<(), ProduceRefused> {
-    let (count, last) = (header.records_count, header.last_offset_delta);
+    let count = header.records_count;
+    let last = header.last_offset_delta;
     if last < 0 {
         return Err(ProduceRefused::invalid(format!("Batch has an invalid offset range: [0, {last}]")));
     }
@@ -246,7 +247,8 @@ fn check_header(header: &BatchHeader) -> Result<(), ProduceRefused> {
         return Err(ProduceRefused::invalid("Clients are not allowed to write control records"));
     }
     if header.has_producer() && header.base_sequence < 0 {
-        let (sequence, producer_id) = (header.base_sequence, header.producer_id);
+        let sequence = header.base_sequence;
+        let producer_id = header.producer_id;
         let message = format!("Invalid sequence number {sequence} in record batch with producerId {producer_id}");
         return Err(ProduceRefused::invalid(message));
     }
@@ -308,7 +310,9 @@ impl RecordWalk {
             });
         } else if !rules.log_append_time && timestamp != NO_TIMESTAMP {
             if timestamp < self.earliest || timestamp > self.latest {
-                let (offset, earliest, latest) = (glance.offset_delta, self.earliest, self.latest);
+                let offset = glance.offset_delta;
+                let earliest = self.earliest;
+                let latest = self.latest;
                 self.fault(ErrorCode::InvalidTimestamp, || {
                     format!(
                         "Timestamp {timestamp} of message with offset {offset} is out of range. \

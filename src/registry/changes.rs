@@ -21,7 +21,9 @@ type Decided = Result<RegistryDecision<Vec<u8>>, WebError>;
 const LEVEL_NAMES: (&str, &str) = ("compatibility", "compatibilityLevel");
 
 pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Decided {
-    let (subject, version, is_permanent) = (call.target(state)?, call.version()?, call.query.flag("permanent"));
+    let subject = call.target(state)?;
+    let version = call.version()?;
+    let is_permanent = call.query.flag("permanent");
     let one = state.version(&subject, version, true);
     let one = one.ok_or_else(|| missing(state, &subject, true, errors::version_not_found(version)))?;
     let what = format_args!("Subject '{subject}' Version {}", one.version);
@@ -43,7 +45,8 @@ pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Deci
 }
 
 pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Decided {
-    let (subject, is_permanent) = (call.target(state)?, call.query.flag("permanent"));
+    let subject = call.target(state)?;
+    let is_permanent = call.query.flag("permanent");
     let highest = state.versions(&subject).next_back().ok_or_else(|| errors::subject_not_found(&subject))?.version;
     let due: Vec<&Stored> = state.versions(&subject).filter(|one| is_permanent || !one.is_deleted).collect();
     if due.is_empty() {
@@ -69,7 +72,8 @@ pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Deci
 
 /// Changes the fields that the request names; `null` removes one.
 pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided {
-    let (scope, sent) = (&call.subject, call.json::<Map<String, Value>>()?);
+    let scope = &call.subject;
+    let sent = call.json::<Map<String, Value>>()?;
     subject::check(scope, true)?;
     let mut fields = fields_of(&state.own_config(scope).cloned().unwrap_or_default());
     for (name, value) in sent.into_iter().filter(|(name, _)| name != LEVEL_NAMES.1) {
@@ -90,7 +94,8 @@ pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided 
 }
 
 pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decided {
-    let (scope, own) = (call.subject.as_str(), state.own_config(&call.subject));
+    let scope = call.subject.as_str();
+    let own = state.own_config(&call.subject);
     let old = own.cloned().or_else(|| is_top(scope).then(ScopeConfig::default));
     let mut old = old.ok_or_else(|| errors::subject_not_found(scope))?;
     old.compatibility_level = state.config(scope).compatibility_level;
@@ -100,7 +105,8 @@ pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decid
 }
 
 pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
-    let (scope, sent) = (&call.subject, call.json::<Map<String, Value>>()?);
+    let scope = &call.subject;
+    let sent = call.json::<Map<String, Value>>()?;
     subject::check(scope, true)?;
     check_modes_may_change(state)?;
     if sent.get("mode") == Some(&Value::Null) {
@@ -135,7 +141,8 @@ pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
 }
 
 pub(crate) fn delete_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
-    let (scope, is_recursive) = (call.subject.as_str(), call.query.flag("recursive"));
+    let scope = call.subject.as_str();
+    let is_recursive = call.query.flag("recursive");
     let old = state.own_mode(scope).or(is_top(scope).then_some(RegistryMode::ReadWrite));
     if old.is_none() && !is_recursive {
         return Err(errors::subject_not_found(scope));

@@ -65,7 +65,8 @@ impl SchemaRegistry {
                 self.found(Freshness::Any, |state| readable(rights, state.with_guid(guid), SchemaRef::Guid(guid))).await
             }
             WantedSchema::Version { subject, version } => {
-                let (subject, version) = (subject::normalized(subject), version.unwrap_or(LATEST));
+                let subject = subject::normalized(subject);
+                let version = version.unwrap_or(LATEST);
                 rights.demand(Operation::Read, &subject)?;
                 let freshness = if version == LATEST { Freshness::Needed } else { Freshness::Preferred };
                 self.found(freshness, |state| find_version(rights, state, (&state.aliased(&subject), version), false))
@@ -73,8 +74,8 @@ impl SchemaRegistry {
             }
             WantedSchema::Text { subject, schema_type, text } => {
                 self.check_size(text.as_bytes())?;
-                let (registry, _room) =
-                    (self.on_behalf_of(caller), caller.memory().reserve(schema_cost(text.as_bytes())).await?);
+                let registry = self.on_behalf_of(caller);
+                let _room = caller.memory().reserve(schema_cost(text.as_bytes())).await?;
                 Box::pin(registry.register(rights.clone(), subject::normalized(subject), bare(schema_type, text))).await
             }
         }
@@ -82,7 +83,8 @@ impl SchemaRegistry {
 
     /// The version that has an id in this very subject.
     pub async fn version_in(&self, caller: &Caller, subject: &str, id: i32) -> Result<FoundSchema, WebError> {
-        let (rights, subject) = (SubjectRights(Some(caller.clone())), subject::normalized(subject));
+        let rights = SubjectRights(Some(caller.clone()));
+        let subject = subject::normalized(subject);
         rights.demand(Operation::Read, &subject)?;
         self.found(Freshness::Any, |state| {
             readable(&rights, state.with_id_in(&state.aliased(&subject), id).into_iter(), id)
@@ -141,8 +143,8 @@ impl SchemaRegistry {
 
 impl FoundSchema {
     pub(crate) fn of(state: &RegistryState, one: &Stored) -> Result<FoundSchema, WebError> {
-        let (linked, schema_type) =
-            (LinkedSchema::of(state, &one.subject, &one.content)?.into(), one.content.known_type()?);
+        let linked = LinkedSchema::of(state, &one.subject, &one.content)?.into();
+        let schema_type = one.content.known_type()?;
         Ok(FoundSchema { id: one.id, subject: one.subject.to_string(), version: one.version, schema_type, linked })
     }
 }

@@ -87,7 +87,8 @@ struct LeaderQuestion {
 
 impl RegistryParts {
     pub(crate) fn client(&self, id: &'static str) -> TopicClient {
-        let (make, topic) = (Arc::clone(&self.client), self.config.load().broker().ottla_registry_topic.clone());
+        let make = Arc::clone(&self.client);
+        let topic = self.config.load().broker().ottla_registry_topic.clone();
         TopicClient { make, id, topic, images: self.images.clone(), current: Mutex::default() }
     }
 }
@@ -245,11 +246,13 @@ impl TopicFollower {
 
     /// Never returns while the broker runs.
     async fn follow(self: Arc<Self>) {
-        let (client, mut images) = (self.parts.client("ottla-registry-follower"), self.parts.images.clone());
+        let client = self.parts.client("ottla-registry-follower");
+        let mut images = self.parts.images.clone();
         let mut failback = self.last_failback();
         loop {
             images.mark_unchanged();
-            let (topic, now) = (self.topic_id(), self.replayed.borrow().clone());
+            let topic = self.topic_id();
+            let now = self.replayed.borrow().clone();
             let newest = self.last_failback().or(failback);
             if std::mem::replace(&mut failback, newest) != newest || topic != now.topic {
                 self.begin_anew(topic);
@@ -287,7 +290,8 @@ impl TopicFollower {
     /// The batches from an offset on, and the offset behind them; `None` if the log ends before that offset.
     async fn fetch(&self, client: KafkaClient, from: Offset) -> Result<Option<(DataBatches, Offset)>, ClientError> {
         let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
-        let (mut all, mut next) = (Vec::new(), from);
+        let mut all = Vec::new();
+        let mut next = from;
         for _ in 0..FETCHES_A_STEP {
             let Some(fetched) = client.fetch(&self.topic, 0, next, Visible::Committed).await? else {
                 let (start, end) = client.ends(&self.topic, 0).await?;
@@ -308,7 +312,8 @@ impl TopicFollower {
             return;
         }
         let is_small = batches.iter().map(|(_, batch)| batch.len()).sum::<usize>() <= INLINE_BYTES_MAX;
-        let (follower, mut state) = (Arc::clone(self), state.clone());
+        let follower = Arc::clone(self);
+        let mut state = state.clone();
         let replay = move || {
             batches.iter().for_each(|(header, batch)| follower.replay(&mut state, header, batch));
             state.end = next;
@@ -321,7 +326,8 @@ impl TopicFollower {
         state.epoch = header.leader_epoch;
         let all = records(batch).inspect_err(|why| self.skip(header.base_offset, &why.to_string()));
         for record in all.unwrap_or_default() {
-            let (offset, at_ms) = (record.offset(header), record.timestamp(header));
+            let offset = record.offset(header);
+            let at_ms = record.timestamp(header);
             let raw = RawRecord { key: record.key.unwrap_or_default(), value: record.value };
             if offset >= state.end {
                 state.replay(&raw, offset, at_ms).unwrap_or_else(|why| self.skip(offset, &why));

@@ -34,7 +34,9 @@ pub(crate) fn propagated(latest: &SchemaContent, new: &SchemaContent) -> Result<
     }
     let parse = |content: &SchemaContent| Json::parse_commented(&content.schema).map_err(errors::invalid_schema);
     let visit = if schema_type == SchemaType::Avro { visit_avro } else { visit_json_schema };
-    let (mut tagged, mut new, mut has_changed) = (BTreeMap::new(), parse(new)?, false);
+    let mut tagged = BTreeMap::new();
+    let mut new = parse(new)?;
+    let mut has_changed = false;
     visit(&mut parse(latest)?, "", &mut |path, fields| {
         if let Some(Json::Array(tags)) = field(fields, TAGS) {
             tagged.insert(path.to_owned(), std::mem::take(tags));

@@ -29,7 +29,8 @@ struct SubjectAndVersion<'a> {
 }
 
 pub(crate) fn subjects(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
-    let (with_deleted, only_deleted) = (call.query.flag("deleted"), call.query.flag("deletedOnly"));
+    let with_deleted = call.query.flag("deleted");
+    let only_deleted = call.query.flag("deletedOnly");
     let prefix = subject::normalized(call.query.get("subjectPrefix").unwrap_or(ANY_CONTEXT));
     let mut is_live: BTreeMap<&str, bool> = BTreeMap::new();
     matching(state, &prefix).for_each(|one| *is_live.entry(&one.subject).or_default() |= !one.is_deleted);
@@ -85,7 +86,8 @@ pub(crate) fn schema(call: &RegistryCall, state: &RegistryState, worker: &mut Sc
     let one = id_in_path(call, state)?;
     let max_id = call.query.flag("fetchMaxId").then(|| state.max_id(context_of(&one.subject)));
     let mut entry = SchemaEntry::asked(call, state, worker, one)?;
-    (entry.id, entry.max_id) = (None, max_id);
+    entry.id = None;
+    entry.max_id = max_id;
     Ok(json(&entry))
 }
 
@@ -105,7 +107,9 @@ pub(crate) fn versions_of_id(call: &RegistryCall, state: &RegistryState, _: &mut
 pub(crate) fn schema_of_guid(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
     let one = readable(&call.rights, state.with_guid(guid_in_path(call)?), &call.parameter)?;
     let mut entry = SchemaEntry::asked(call, state, worker, one)?;
-    (entry.subject, entry.version, entry.id) = (None, None, None);
+    entry.subject = None;
+    entry.version = None;
+    entry.id = None;
     Ok(json(&entry))
 }
 
@@ -163,7 +167,8 @@ pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<
 }
 
 pub(crate) fn config(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
-    let (scope, in_force) = (call.subject.as_str(), state.config(&call.subject));
+    let scope = call.subject.as_str();
+    let in_force = state.config(&call.subject);
     match state.own_config(scope).cloned() {
         Some(mut own) if !call.query.flag("defaultToGlobal") => {
             own.compatibility_level = in_force.compatibility_level;

@@ -197,8 +197,10 @@ fn read_value(key: &RegistryKey, value: &[u8], at_ms: WallMillis) -> serde_json:
             // A map that was emptied keeps its node.
             unknown = unknown.into_iter().filter(|(name, _)| !matches!(name.as_str(), "offset" | "ts")).collect();
             let stored = unknown.get("md5").and_then(|md5| BASE64.decode(md5.as_str()?).ok()?.try_into().ok());
-            let (subject, guid) = (subject.as_str().into(), stored.unwrap_or_else(|| content.guid()));
-            let (version, content) = (*version, Arc::new(content));
+            let subject = subject.as_str().into();
+            let guid = stored.unwrap_or_else(|| content.guid());
+            let version = *version;
+            let content = Arc::new(content);
             RegistryValue::Schema(SchemaVersion {
                 subject,
                 version,

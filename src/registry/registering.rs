@@ -78,7 +78,8 @@ pub(crate) fn look_up(
     state: &RegistryState,
     worker: &mut SchemaWorker,
 ) -> Result<Vec<u8>, WebError> {
-    let (subject, with_deleted) = (call.target(state)?, call.query.flag("deleted"));
+    let subject = call.target(state)?;
+    let with_deleted = call.query.flag("deleted");
     let mut sent = SentSchema::of(call)?;
     let is_candidate =
         |name: &String| state.has_subject(name, with_deleted) && call.rights.allow(Operation::Read, name);
@@ -98,7 +99,8 @@ pub(crate) fn check(
     state: &RegistryState,
     worker: &mut SchemaWorker,
 ) -> Result<Vec<u8>, WebError> {
-    let (name, is_verbose) = (call.target(state)?, call.query.flag("verbose"));
+    let name = call.target(state)?;
+    let is_verbose = call.query.flag("verbose");
     let earlier: Vec<&Stored> = match Some(call).filter(|call| !call.parameter.is_empty()).map(RegistryCall::version) {
         None => state.versions(&name).rev().filter(|one| !one.is_deleted).collect(),
         Some(version) => match version.map(|version| (version, state.version(&name, version, false)))? {
@@ -106,7 +108,8 @@ pub(crate) fn check(
             (_, found) => found.into_iter().collect(),
         },
     };
-    let (mut sent, subject) = (SentSchema::of(call)?, SubjectView::new(state, &name));
+    let mut sent = SentSchema::of(call)?;
+    let subject = SubjectView::new(state, &name);
     let printed = match sent.request.content.schema.trim() {
         "" => Err(errors::empty_schema()),
         _ => sent.print(&subject, worker, subject.strictness()),
@@ -156,7 +159,8 @@ impl<'a> SubjectView<'a> {
 
     /// The id of a new version. An imported id must not stand for another schema.
     fn id_for(&self, content: &SchemaContent, imported: Option<i32>) -> Result<i32, WebError> {
-        let (state, context) = (self.state, context_of(self.name));
+        let state = self.state;
+        let context = context_of(self.name);
         let Some(id) = imported.or_else(|| state.id_of(context, content)) else {
             return state
                 .next_id(context)
@@ -192,7 +196,9 @@ impl SentSchema {
     ) -> Result<RegistryDecision<Stored>, WebError> {
         subject::check(subject.name, false)?;
         self.request.content.rule_set.as_deref().map_or(Ok(()), RuleSet::check)?;
-        let (state, is_import, next) = (subject.state, subject.mode == RegistryMode::Import, subject.next_version());
+        let state = subject.state;
+        let is_import = subject.mode == RegistryMode::Import;
+        let next = subject.next_version();
         // What an earlier registry accepted is found, although it would be refused today.
         let strict = self.print(subject, worker, subject.strictness());
         let printed = strict.clone().or_else(|why| self.print(subject, worker, Strictness::Stored).map_err(|_| why))?;
@@ -218,7 +224,9 @@ impl SentSchema {
         if state.version(subject.name, version, true).is_some_and(|holder| holder.id != id) {
             return Err(errors::not_permitted(format!("Version {version} of {} has a different schema", subject.name)));
         }
-        let (guid, content, unknown) = (content.guid(), Arc::new(content), serde_json::Map::new());
+        let guid = content.guid();
+        let content = Arc::new(content);
+        let unknown = serde_json::Map::new();
         let new = SchemaVersion {
             subject: subject.name.into(),
             version,
@@ -368,7 +376,9 @@ impl SentSchema {
 
     /// With the metadata and the rules of the config and of the latest version; `version` is that of a new one.
     fn completed(&self, subject: &SubjectView<'_>, printed: &PrintedSchema, version: Option<i32>) -> SchemaContent {
-        let (config, sent, latest) = (&subject.config, &self.request.content, subject.latest.map(|one| &*one.content));
+        let config = &subject.config;
+        let sent = &self.request.content;
+        let latest = subject.latest.map(|one| &*one.content);
         let own = sent.metadata.as_deref().or_else(|| latest?.metadata.as_deref());
         let mut metadata =
             SchemaMetadata::merged([config.default_metadata.as_ref(), own, config.override_metadata.as_ref()]);
@@ -390,8 +400,11 @@ impl SentSchema {
         (parsed, content): (&ParsedSchema, &SchemaContent),
         earlier: impl Iterator<Item = &'a Stored>,
     ) -> Result<Vec<String>, WebError> {
-        let (config, mut earlier) = (&subject.config, earlier.peekable());
-        let (level, policy, checks_fields) = (config.level(), config.policy(), config.validate_fields == Some(true));
+        let config = &subject.config;
+        let mut earlier = earlier.peekable();
+        let level = config.level();
+        let policy = config.policy();
+        let checks_fields = config.validate_fields == Some(true);
         let mut findings =
             if checks_fields { reserved_fields(parsed, content, earlier.peek().copied()) } else { Vec::new() };
         let group = config.compatibility_group.as_deref();
@@ -455,7 +468,8 @@ impl PrintedSchema {
 /// client need not know the version that a schema was pinned to.
 fn may_stand_for(content: &SchemaContent, one: &SchemaVersion) -> bool {
     let stored = &*one.content;
-    let (sent, has) = (content.metadata.as_deref(), stored.metadata.as_deref());
+    let sent = content.metadata.as_deref();
+    let has = stored.metadata.as_deref();
     let has_metadata = || match (content.property(VERSION_PROPERTY), stored.property(VERSION_PROPERTY)) {
         (Some(pinned), None) => pinned == one.version.to_string() && SchemaMetadata::are_alike_unpinned(sent, has),
         (None, Some(_)) => SchemaMetadata::are_alike_unpinned(sent, has),
@@ -473,7 +487,9 @@ fn compare(
     new: &ParsedSchema,
     old: &Stored,
 ) -> Result<Vec<String>, WebError> {
-    let (level, policy, parsed) = (subject.config.level(), subject.config.policy(), worker.stored(subject.state, old)?);
+    let level = subject.config.level();
+    let policy = subject.config.policy();
+    let parsed = worker.stored(subject.state, old)?;
     let mut findings = Vec::new();
     for (is_demanded, reader, writer, is_new) in
         [(level.forward, &parsed, new, false), (level.backward, new, &parsed, true)]
@@ -505,7 +521,8 @@ fn reserved_fields(parsed: &ParsedSchema, content: &SchemaContent, latest: Optio
 
 /// The records of a new version. It replaces the soft-deleted ones with its id, unless a schema refers to them.
 fn records_of(state: &RegistryState, new: &SchemaVersion) -> Vec<crate::record::RawRecord> {
-    let (context, key) = (context_of(&new.subject), |version| RegistryKey::Schema(new.subject.to_string(), version));
+    let context = context_of(&new.subject);
+    let key = |version| RegistryKey::Schema(new.subject.to_string(), version);
     let announced =
         (!state.has_context(context)).then(|| RegistryKey::Context(context.into()).with(&RegistryValue::Present));
     let replaced = state.with_guid_in(&new.subject, new.guid).filter(|old| {

@@ -65,7 +65,8 @@ pub(crate) enum Freshness {
 
 impl SchemaRegistry {
     pub fn new(parts: RegistryParts) -> SchemaRegistry {
-        let (config, env) = (parts.config.load_full(), parts.env.clone());
+        let config = parts.config.load_full();
+        let env = parts.env.clone();
         let follower = TopicFollower::new(parts);
         let core = RegistryCore {
             writer: TopicWriter::new(&follower),
@@ -170,7 +171,8 @@ impl SchemaRegistry {
 
     /// As [`SchemaRegistry::write`], without waiting for the end of an adoption.
     pub(crate) async fn write_adopted<T: Send + 'static>(&self, decide: impl Decide<T>) -> Result<T, WebError> {
-        let (cache, steps_max) = (Arc::clone(&self.0.cache), self.0.steps_max);
+        let cache = Arc::clone(&self.0.cache);
+        let steps_max = self.0.steps_max;
         self.0.writer.write(move || SchemaWorker::new(&cache, steps_max), self.0.timeout, decide).await
     }
 

@@ -172,7 +172,8 @@ impl SchemaRegistry {
         let change = matches!(found.handler.1, Change(_)).then(|| (call.subject.clone(), call.query.flag("permanent")));
         let body = self.handle(found.handler.1, call).await?;
         if let Some((subject, permanent)) = change {
-            let (principal, path) = (caller.name(), path.join("/"));
+            let principal = caller.name();
+            let path = path.join("/");
             tracing::info!(?principal, ?subject, ?path, permanent, "schema registry changed: {}", found.method);
         }
         Ok(body)
@@ -187,7 +188,8 @@ impl SchemaRegistry {
             Register => return Box::pin(self.write_if_new(registration(call))).await,
             Quick(freshness, reading) | Slow(freshness, reading) => (self.freshness(freshness, &call), reading),
         };
-        let (is_quick, call) = (matches!(handling, Quick(..)) && call.format().is_none(), &Arc::new(call));
+        let is_quick = matches!(handling, Quick(..)) && call.format().is_none();
+        let call = &Arc::new(call);
         let answer = |state: Arc<RegistryState>| async move {
             if is_quick {
                 return reading(call, &state, &mut self.worker());
@@ -253,7 +255,9 @@ fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
         warnings.log(&decision);
         let RegistryDecision { records, answer } = decision;
         let mut entry = SchemaEntry::asked(&call, state, worker, &answer)?;
-        (entry.subject, entry.ts, entry.deleted) = (None, None, None);
+        entry.subject = None;
+        entry.ts = None;
+        entry.deleted = None;
         Ok(RegistryDecision { records, answer: json(&entry) })
     }
 }
@@ -285,7 +289,8 @@ fn call_of(
         }
     }
     let subject = subject::beside(&context.unwrap_or_default(), &named);
-    let (operation, parameter) = (found.handler.0, parameters.pop().unwrap_or_default());
+    let operation = found.handler.0;
+    let parameter = parameters.pop().unwrap_or_default();
     RegistryCall { rights, subject, operation, parameter, query, body: Bytes::new() }
 }
 

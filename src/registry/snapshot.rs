@@ -72,7 +72,8 @@ impl RegistrySnapshot {
 
     /// The schema that a record names. The subject only picks the context.
     pub fn schema(&self, named: SchemaRef, subject: &str) -> Result<FoundSchema, WebError> {
-        let (state, rights) = (&*self.state, &self.rights);
+        let state = &*self.state;
+        let rights = &self.rights;
         let found = match named {
             SchemaRef::Id(id) => find_id(rights, state, (&state.aliased(&subject::normalized(subject)), id)),
             SchemaRef::Guid(guid) => readable(rights, state.with_guid(guid), named),

@@ -190,7 +190,8 @@ impl RegistryState {
         let (bytes, overhead_bytes) = self.own_bytes(&new);
         self.bytes += bytes;
         self.overhead_bytes += overhead_bytes;
-        let (place, new) = ((new.subject.clone(), new.version), Arc::new(new));
+        let place = (new.subject.clone(), new.version);
+        let new = Arc::new(new);
         self.by_id.insert((context.clone(), new.id, new.is_deleted, place.clone()), new.clone());
         self.by_guid.insert((new.guid, context, place.clone()), new.clone());
         self.referrers.extend(referred(&new).map(|target| ((target, place.clone()), new.clone())));
@@ -320,7 +321,8 @@ impl RegistryState {
 
     /// The newest version of a subject that has an id; an undeleted one if there is any.
     pub(crate) fn with_id_in(&self, subject: &str, id: i32) -> Option<&Stored> {
-        let (context, subject): (Arc<str>, Arc<str>) = (context_of(subject).into(), subject.into());
+        let context: Arc<str> = context_of(subject).into();
+        let subject: Arc<str> = subject.into();
         [false, true].into_iter().find_map(|is_deleted| {
             let key = |version| (context.clone(), id, is_deleted, (subject.clone(), version));
             self.by_id.range(key(i32::MIN)..=key(i32::MAX)).next_back().map(|(_, one)| one)

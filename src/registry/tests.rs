@@ -22,7 +22,8 @@ struct RegistryStage {
 
 impl RegistryStage {
     fn new() -> RegistryStage {
-        let (level, bytes_max) = ("BACKWARD".into(), 20_000);
+        let level = "BACKWARD".into();
+        let bytes_max = 20_000;
         let settings = RegistrySettings {
             level,
             modes_may_change: true,
@@ -94,8 +95,9 @@ impl RegistryStage {
 
 fn run(name: &str) {
     let path = format!("{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-    let (script, mut stage, mut played) =
-        (std::fs::read_to_string(&path).unwrap(), RegistryStage::new(), String::new());
+    let script = std::fs::read_to_string(&path).unwrap();
+    let mut stage = RegistryStage::new();
+    let mut played = String::new();
     for line in script.lines().filter(|line| !line.starts_with(' ')) {
         played += &format!("{line}\n");
         if !line.is_empty() && !line.starts_with('#') {

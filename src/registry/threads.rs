@@ -42,7 +42,9 @@ impl SchemaThreads {
         }
         let turn = self.turns.take(owner, 1).await;
         let thread = self.idle.lock().pop().unwrap_or_else(|| self.start());
-        let (idle, same_thread, (done, outcome)) = (Arc::clone(&self.idle), thread.clone(), oneshot::channel());
+        let idle = Arc::clone(&self.idle);
+        let same_thread = thread.clone();
+        let (done, outcome) = oneshot::channel();
         let sent = thread.send(Box::new(move || {
             let outcome = catch_unwind(AssertUnwindSafe(job));
             idle.lock().push(same_thread);

@@ -43,7 +43,8 @@ impl TopicClient {
         F: Future<Output = Result<T, ClientError>>,
     {
         let unavailable = |why: &str| ClientError::Unavailable { code: ErrorCode::NetworkException, why: why.into() };
-        let (mut images, leadership) = (self.images.clone(), self.leadership(&self.images.borrow()));
+        let mut images = self.images.clone();
+        let leadership = self.leadership(&self.images.borrow());
         let kept = self.current.lock().clone().filter(|(of, _)| *of == leadership).map(|(_, client)| client);
         let new = || Some((self.make)(self.id)?.with_retries(RetryPolicy::NEVER).with_request_timeout(REQUEST_TIMEOUT));
         let client = kept.or_else(new).ok_or_else(|| unavailable("the broker has stopped"))?;

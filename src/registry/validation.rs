@@ -72,7 +72,9 @@ impl SchemaRegistry {
         let is_plain = BatchHeader::parse(&check.batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
         let parses = check.strategies.iter().flatten().any(|strategy| *strategy != SubjectStrategy::Topic);
         let faults = |worker: Option<SchemaWorker>| {
-            let (registry, check, state) = (self.clone(), Arc::clone(check), Arc::clone(&state));
+            let registry = self.clone();
+            let check = Arc::clone(check);
+            let state = Arc::clone(&state);
             move || check.faults(&mut NameSource { names: &registry.0.validation, state: &state, worker })
         };
         let found = match is_plain && check.batch.len() <= INLINE_BYTES_MAX {
@@ -89,7 +91,9 @@ impl SchemaRegistry {
 impl BatchCheck {
     /// The records at fault, by their index in the batch.
     fn faults(&self, names: &mut NameSource<'_>) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
-        let (mut faults, mut verdicts, mut index) = (Vec::new(), Verdicts::new(), 0);
+        let mut faults = Vec::new();
+        let mut verdicts = Verdicts::new();
+        let mut index = 0;
         visit_records(&self.batch, &RecordChoice::since(i64::MIN), |record| {
             let checked = |part: usize| self.check(names, &mut verdicts, (&record, part)).map_err(|why| (part, why));
             if let Err((part, why)) = (0..2).try_for_each(checked) {

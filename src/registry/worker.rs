@@ -60,14 +60,18 @@ pub struct SchemaWorker {
 impl LinkedSchema {
     /// Finds what a schema of `subject` refers to. Of two references with one name the first counts.
     pub(crate) fn of(state: &RegistryState, subject: &str, content: &Arc<SchemaContent>) -> Result<Self, WebError> {
-        let (mut referenced, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut referenced = Vec::new();
+        let mut names = BTreeSet::new();
+        let mut bytes = 0;
         let mut path = vec![(subject, content.references.iter(), None)];
         while let Some((parent, references, _)) = path.last_mut() {
             let Some(reference) = references.find(|reference| names.insert(&reference.name)) else {
                 referenced.extend(path.pop().and_then(|(.., finished)| finished));
                 continue;
             };
-            let (name, to, version) = (&reference.name, subject::beside(parent, &reference.subject), reference.version);
+            let name = &reference.name;
+            let to = subject::beside(parent, &reference.subject);
+            let version = reference.version;
             let found = state.version(&to, version, true).ok_or_else(|| errors::no_such_reference(&to, version))?;
             bytes += found.content.schema.len();
             if names.len() > REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
@@ -107,7 +111,8 @@ impl ParsedSchemas {
 
     /// Keeps a schema, and counts `steps` more for it.
     fn keep(&mut self, new: &Arc<CachedSchema>, steps: u64) {
-        let (key, mut added) = (new.linked.key(), usize::try_from(steps).unwrap_or(usize::MAX).min(CACHED_WEIGHT_MAX));
+        let key = new.linked.key();
+        let mut added = usize::try_from(steps).unwrap_or(usize::MAX).min(CACHED_WEIGHT_MAX);
         if self.find(&key).is_none() {
             self.uses += 1;
             self.by_use.insert(self.uses, key.clone());
@@ -140,7 +145,8 @@ impl SchemaWorker {
     }
 
     pub(crate) fn parse(&mut self, linked: &LinkedSchema, strictness: Strictness) -> Result<ParsedSchema, WebError> {
-        let (schema_type, text) = (linked.content.known_type()?, &linked.content.schema);
+        let schema_type = linked.content.known_type()?;
+        let text = &linked.content.schema;
         let referenced = linked.referenced.iter().map(|(name, one)| Referenced { name, text: &one.content.schema });
         let referenced: Vec<Referenced<'_>> = referenced.collect();
         self.run(|budget| ParsedSchema::parse(schema_type, text, &referenced, strictness, budget))
@@ -151,7 +157,8 @@ impl SchemaWorker {
         if let Some(found) = self.cache.lock().find(&linked.key()) {
             return Ok(found);
         }
-        let (steps_before, parsed) = (self.steps, self.parse(linked, Strictness::Stored)?);
+        let steps_before = self.steps;
+        let parsed = self.parse(linked, Strictness::Stored)?;
         let new = Arc::new(CachedSchema { linked: linked.clone(), parsed, codec: OnceLock::new() });
         self.cache.lock().keep(&new, self.steps - steps_before);
         Ok(new)

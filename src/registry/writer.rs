@@ -115,8 +115,10 @@ impl TopicWriter {
     ) -> Result<T, WebError> {
         let env = &self.follower.parts.env;
         let queue = self.queue.get_or_init(|| {
-            let ((queue, waiting), follower) = (mpsc::channel(WAITING_MAX), Arc::clone(&self.follower));
-            let (thread, worker) = (SchemaThreads::new(env, 1), Box::new(worker));
+            let (queue, waiting) = mpsc::channel(WAITING_MAX);
+            let follower = Arc::clone(&self.follower);
+            let thread = SchemaThreads::new(env, 1);
+            let worker = Box::new(worker);
             env.spawn(async move {
                 let client = follower.parts.client(restored::CLIENT_ID);
                 Arc::new(WriteRounds { follower, client, thread, worker, timeout }).run(waiting).await;
@@ -136,7 +138,8 @@ impl TopicWriter {
 
 impl WriteRounds {
     async fn run(self: Arc<Self>, mut waiting: mpsc::Receiver<Box<dyn QueuedWrite>>) {
-        let (env, mut writes) = (self.follower.parts.env.clone(), Vec::new());
+        let env = self.follower.parts.env.clone();
+        let mut writes = Vec::new();
         loop {
             if writes.is_empty() {
                 let Some(first) = waiting.recv().await else { return };
@@ -163,7 +166,8 @@ impl WriteRounds {
                 Ok(replayed) => replayed,
                 Err(why) => break (writes.len(), Err(why)),
             };
-            let (rounds, state) = (Arc::clone(&self), Arc::clone(&replayed.state));
+            let rounds = Arc::clone(&self);
+            let state = Arc::clone(&replayed.state);
             let (count, batch);
             (count, batch, writes) = self
                 .thread
@@ -184,9 +188,11 @@ impl WriteRounds {
 
     /// How many of `writes` are decided, each on the state that those before it leave, and their batch.
     fn decide(&self, state: &RegistryState, writes: &mut [Box<dyn QueuedWrite>]) -> (usize, Option<RestoredBatch>) {
-        let (now_ms, bytes_max): (WallMillis, _) =
-            (self.follower.parts.env.wall_ms(), self.follower.topic_settings().max_message_bytes);
-        let (mut working, mut batch, mut count) = (state.clone(), BatchBuilder::new(now_ms), 0);
+        let now_ms: WallMillis = self.follower.parts.env.wall_ms();
+        let bytes_max = self.follower.topic_settings().max_message_bytes;
+        let mut working = state.clone();
+        let mut batch = BatchBuilder::new(now_ms);
+        let mut count = 0;
         working.epoch = i32::MAX;
         working.id_gap = self.follower.id_gap();
         while count < writes.len() && batch.size_bytes() < ROUND_BYTES {
@@ -209,7 +215,9 @@ impl WriteRounds {
 
     /// True if the batch is committed and replayed; false if it never will be.
     async fn commit(&self, on: &Replayed, batch: &RestoredBatch, deadline: Instant) -> Result<bool, WebError> {
-        let (env, topic, at) = (&self.follower.parts.env, &self.follower.topic, batch.header.base_offset);
+        let env = &self.follower.parts.env;
+        let topic = &self.follower.topic;
+        let at = batch.header.base_offset;
         let produce = |client: KafkaClient| async move { client.produce(topic, 0, batch.bytes.clone()).await };
         let mut is_in_doubt = false;
         loop {
@@ -253,7 +261,8 @@ impl WriteRounds {
 
     /// Creates the topic if there is none. Returns why nothing may be written, if that is so.
     async fn prepare(&self, on: &Replayed) -> Result<Option<WebError>, ClientError> {
-        let (topic, config) = (&self.follower.topic, self.follower.parts.config.load_full());
+        let topic = &self.follower.topic;
+        let config = self.follower.parts.config.load_full();
         if self.follower.is_mirror() {
             let why =
                 format!("{topic} is a mirror topic and is read-only until you run `ottla cluster-mirrors --stop`");

@@ -105,8 +105,11 @@ struct InstanceTable {
 impl RestInstances {
     pub(crate) fn new(env: &Env, settings: RestSettings) -> RestInstances {
         let bytes = env.memory().shares().consumer_response_bytes.clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
-        let (memory, table, consumed_records) = (Arc::new(Semaphore::new(bytes)), Arc::default(), AtomicU64::new(0));
-        let (at_work, slots) = (FairPool::new(bytes / WORK_BYTES), FairPool::new(settings.instances_max));
+        let memory = Arc::new(Semaphore::new(bytes));
+        let table = Arc::default();
+        let consumed_records = AtomicU64::new(0);
+        let at_work = FairPool::new(bytes / WORK_BYTES);
+        let slots = FairPool::new(settings.instances_max);
         RestInstances { env: env.clone(), settings, memory, at_work, slots, table, consumed_records }
     }
 
@@ -131,7 +134,8 @@ impl RestInstances {
         habits: ReadHabits,
         consumer: GroupConsumer,
     ) -> Result<(), WebError> {
-        let (mut table, most) = (self.table.lock(), self.settings.instances_max);
+        let mut table = self.table.lock();
+        let most = self.settings.instances_max;
         if table.has_stopped {
             return Err(WebError::new(50302, "This node is shutting down."));
         }
@@ -149,7 +153,8 @@ impl RestInstances {
                 ),
             )
         })?;
-        let (consumer, used_at) = (Arc::new(consumer.into()), Mutex::new(self.env.now()));
+        let consumer = Arc::new(consumer.into());
+        let used_at = Mutex::new(self.env.now());
         let instance = RestInstance {
             habits,
             subscription_memory: Mutex::default(),
@@ -217,8 +222,8 @@ async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
         let quiet = |(key, it): (&InstanceKey, &Arc<RestInstance>)| {
             (idle_for(it) >= LOGIN_GRACE).then(|| (key.clone(), it.caller.lock().clone()))
         };
-        let (callers, mut logged_out) =
-            (Vec::from_iter(table.lock().instances.iter().filter_map(quiet)), BTreeSet::new());
+        let callers = Vec::from_iter(table.lock().instances.iter().filter_map(quiet));
+        let mut logged_out = BTreeSet::new();
         for (key, caller) in callers {
             logged_out.extend(caller.check_login().await.is_err().then_some(key));
         }

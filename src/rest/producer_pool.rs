@@ -54,7 +54,8 @@ impl ProducerPool {
     pub fn lend(&self, caller: &Caller) -> LentProducer<'_> {
         let shared = caller.client();
         let found = {
-            let (mut idle, now) = (self.idle.lock(), shared.env().now());
+            let mut idle = self.idle.lock();
+            let now = shared.env().now();
             let expired = idle.partition_point(|(since, ..)| *since + IDLE_TIMEOUT <= now);
             idle.drain(..expired);
             let place = idle.iter().rposition(|(_, clients, _)| clients.shared.shares_connections(&shared));

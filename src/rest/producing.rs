@@ -95,7 +95,8 @@ impl ProxyProducers {
         records: Vec<ProxyRecord>,
     ) -> Result<Vec<Result<StoredRecord, WebError>>, WebError> {
         let mut producer = self.pool.lend(caller);
-        let (client, count) = (producer.client().with_retries(RETRIES), records.len() as u64);
+        let client = producer.client().with_retries(RETRIES);
+        let count = records.len() as u64;
         let partitions = partitions_of(&client, topic).await.inspect_err(|_| {
             self.failed_records.fetch_add(count, Ordering::Relaxed);
         })?;
@@ -136,14 +137,16 @@ impl RecordDelivery {
         let count = has_leader.len() as PartitionIndex;
         let is_any_led = has_leader.contains(&true);
         let open: Vec<_> = (0..count).filter(|partition| has_leader[*partition as usize] || !is_any_led).collect();
-        let (mut sticky, mut sticky_bytes) = (0, STICKY_BYTES);
+        let mut sticky = 0;
+        let mut sticky_bytes = STICKY_BYTES;
         for (place, record) in self.records.iter().enumerate() {
             let partition = match (record.partition, &record.key) {
                 (Some(partition), _) => partition,
                 (None, Some(key)) => partition_of(key, count),
                 (None, None) => {
                     if sticky_bytes >= STICKY_BYTES {
-                        (sticky, sticky_bytes) = (open[(next_turn() % open.len() as u64) as usize], 0);
+                        sticky = open[(next_turn() % open.len() as u64) as usize];
+                        sticky_bytes = 0;
                     }
                     sticky_bytes += record.bytes_max();
                     sticky
@@ -158,7 +161,8 @@ impl RecordDelivery {
 
     /// The next batch of each partition, as far as a round has room.
     fn next_round(&mut self) -> BTreeMap<PartitionIndex, Bytes> {
-        let (mut batches, mut round_bytes) = (BTreeMap::new(), 0);
+        let mut batches = BTreeMap::new();
+        let mut round_bytes = 0;
         for (partition, backlog) in &mut self.backlogs {
             let timestamp_ms = |record: &ProxyRecord| record.timestamp_ms.unwrap_or(self.now_ms);
             let mut batch = BatchBuilder::new(timestamp_ms(&self.records[backlog.places[0]]));
@@ -201,7 +205,8 @@ impl RecordDelivery {
                 let error = kafka_error(error);
                 backlog.places.drain(..failed).for_each(|place| self.outcomes[place] = Some(Err(error.clone())));
                 // The next record may be as bad; each batch that is stored doubles this again.
-                (backlog.records_max, backlog.bytes_max) = (1, BATCH_BYTES_MAX);
+                backlog.records_max = 1;
+                backlog.bytes_max = BATCH_BYTES_MAX;
             }
         }
         if backlog.places.is_empty() {

@@ -32,7 +32,8 @@ pub struct RestProxy {
 
 impl RestProxy {
     pub fn new(env: &Env, cluster_id: String, registry: SchemaRegistry, settings: RestSettings) -> Arc<RestProxy> {
-        let (producers, instances) = (ProxyProducers::default(), RestInstances::new(env, settings));
+        let producers = ProxyProducers::default();
+        let instances = RestInstances::new(env, settings);
         Arc::new(RestProxy { env: env.clone(), cluster_id, registry, producers, instances })
     }
 

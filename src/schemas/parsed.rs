@@ -102,7 +102,8 @@ impl ParsedSchema {
 
     /// The indexes of the Protobuf message whose full name is `name`, or is the only one to end with it.
     pub fn message_named(&self, name: &str) -> Result<Vec<i32>, SchemaError> {
-        let (all, suffix) = (self.message_types(), format!(".{name}"));
+        let all = self.message_types();
+        let suffix = format!(".{name}");
         let short: Vec<_> = all.iter().filter(|(full, _)| full.ends_with(&suffix)).collect();
         let found = all.iter().find(|(full, _)| full == name).or(short.first().copied().filter(|_| short.len() == 1));
         found.map(|(_, indexes)| indexes.clone()).ok_or_else(|| {

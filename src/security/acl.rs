@@ -327,13 +327,17 @@ mod tests {
 
     fn acl(pattern_type: PatternType, name: &str) -> Acl {
         let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
-        let (principal, host) = ("User:alice".into(), WILDCARD.into());
+        let principal = "User:alice".into();
+        let host = WILDCARD.into();
         Acl { pattern, rule: AclRule { principal, host, operation: Operation::Read, permission: Permission::Allow } }
     }
 
     fn filter(name: Option<&str>, name_match: NameMatch) -> AclFilter {
         let name = name.map(str::to_owned);
-        let (principal, host, operation, permission) = (None, None, None, None);
+        let principal = None;
+        let host = None;
+        let operation = None;
+        let permission = None;
         AclFilter { resource_type: None, name, name_match, principal, host, operation, permission }
     }
 

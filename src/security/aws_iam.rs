@@ -105,7 +105,8 @@ pub fn is_of_msk(host: &str) -> bool {
 fn signed_query(host: &str, region: &str, keys: &AwsKeys<'_>, now_ms: WallMillis) -> Vec<(&'static str, String)> {
     let digits: String = timestamp_text(now_ms).chars().filter(char::is_ascii_digit).take(14).collect();
     let (day, time) = digits.split_at(digits.len().min(8));
-    let (date, scope) = (format!("{day}T{time}Z"), format!("{day}/{region}/{SERVICE}/aws4_request"));
+    let date = format!("{day}T{time}Z");
+    let scope = format!("{day}/{region}/{SERVICE}/aws4_request");
     let mut query = vec![
         ("Action", format!("{SERVICE}:Connect")),
         ("X-Amz-Algorithm", ALGORITHM.to_owned()),

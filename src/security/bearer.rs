@@ -336,7 +336,8 @@ mod tests {
     #[test]
     fn claims_are_checked() {
         let check = |change: fn(&mut TokenRules), edit: fn(&mut Value)| {
-            let (mut rules, mut claims) = (rules(None), claims());
+            let mut rules = rules(None);
+            let mut claims = claims();
             change(&mut rules);
             edit(&mut claims);
             rules.check(&unsigned(&claims), NOW_MS, TokenKind::Access).map_err(|refused| refused.why)
@@ -416,7 +417,8 @@ mod tests {
         let random = SystemRandom::new();
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         let point = pair.public_key().as_ref();
-        let (x, y) = (BASE64_URL.encode(&point[1..33]), BASE64_URL.encode(&point[33..]));
+        let x = BASE64_URL.encode(&point[1..33]);
+        let y = BASE64_URL.encode(&point[33..]);
         let keys = TokenKeys::new("file:/keys".into());
         let document = json!({ "keys": [
             { "kty": "oct", "k": "AAAA", "kid": "shared" },
@@ -438,7 +440,8 @@ mod tests {
         assert!(why(&unsigned(&claims())).contains("is invalid") || why(&unsigned(&claims())).contains("no key"));
         let mut other = claims();
         other["sub"] = json!("admin");
-        let (good, forged) = (signed("ES256", "one", &claims()), signed("ES256", "one", &other));
+        let good = signed("ES256", "one", &claims());
+        let forged = signed("ES256", "one", &other);
         let forged =
             [good.split('.').next().unwrap(), forged.split('.').nth(1).unwrap(), good.rsplit('.').next().unwrap()];
         assert!(why(&forged.join(".")).contains("is invalid"));

@@ -82,7 +82,8 @@ mod tests {
         assert!(!passwords.is_hmac("id", &hmac[..63]) && !passwords.is_hmac("other", &hmac));
         let credential = passwords.credential("id", ScramMechanism::Sha256).unwrap();
         assert_eq!(passwords.credential("id", ScramMechanism::Sha256), Some(credential.clone()), "the same again");
-        let (password, salt) = (BASE64.encode(&hmac), credential.salt.clone());
+        let password = BASE64.encode(&hmac);
+        let salt = credential.salt.clone();
         let salted = ScramMechanism::Sha256.salted_password(password.as_bytes(), &salt, ITERATIONS_MIN);
         let expected = ScramCredential::new(ScramMechanism::Sha256, &salted, salt, ITERATIONS_MIN);
         assert_eq!(credential, expected);

@@ -25,7 +25,8 @@ impl GroupsClaim {
             )
         };
         let is_plain = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "_-:".contains(c));
-        let (mut names, mut rest) = (Vec::new(), text.strip_prefix("$.").or(text.strip_prefix('$')).unwrap_or(text));
+        let mut names = Vec::new();
+        let mut rest = text.strip_prefix("$.").or(text.strip_prefix('$')).unwrap_or(text);
         loop {
             let next = match rest.strip_prefix("['") {
                 Some(quoted) => quoted.split_once("']"),

@@ -201,7 +201,8 @@ pub(super) fn token_source(
     entry: &LoginEntry,
     around: Surroundings<'_>,
 ) -> Result<Option<TokenSource>, String> {
-    let (claims, handler) = (unsigned_claims(entry)?, &settings.sasl_login_callback_handler_class);
+    let claims = unsigned_claims(entry)?;
+    let handler = &settings.sasl_login_callback_handler_class;
     let asks_provider = is_class(handler, "OAuthBearerLoginCallbackHandler");
     let origin = match filled(&settings.sasl_oauthbearer_token_endpoint_url) {
         _ if is_class(handler, strimzi::LOGIN_HANDLER) => strimzi_token_origin(&StrimziOptions::read(entry, around)?)?,
@@ -234,7 +235,8 @@ fn strimzi_token_origin(options: &StrimziOptions<'_>) -> Result<TokenOrigin, Str
     if let Some(path) = options.get("access.token.location") {
         return Ok(TokenOrigin::File(path.to_owned()));
     }
-    let ((url, access), id) = (options.url("token.endpoint.uri")?, options.required("client.id")?);
+    let (url, access) = options.url("token.endpoint.uri")?;
+    let id = options.required("client.id")?;
     let mut fields = vec![("grant_type", options.get("client.credentials.grant.type").unwrap_or("client_credentials"))];
     fields.extend(["scope", "audience"].into_iter().filter_map(|name| Some((name, options.get(name)?))));
     let proof = match options.get("client.assertion.location") {

@@ -89,7 +89,8 @@ pub(crate) fn option_names(text: &str) -> Result<Vec<String>, JaasError> {
 
 /// All sections of a file that needs no options of Java.
 pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> {
-    let (file, none) = (LoginFile::parse(text)?, JavaOptions::default());
+    let file = LoginFile::parse(text)?;
+    let none = JavaOptions::default();
     file.0
         .iter()
         .filter_map(|(name, _)| Some(file.section(name, &none)?.map(|entries| (name.clone(), entries))))
@@ -139,7 +140,8 @@ impl LoginFile {
 /// The value of the option `key`, as Java expands it in a file.
 fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, JaasError> {
     let text = String::from_utf8_lossy(&value.0);
-    let (mut expanded, mut rest) = (String::new(), &*text);
+    let mut expanded = String::new();
+    let mut rest = &*text;
     while let Some((before, (name, behind))) =
         rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
     {

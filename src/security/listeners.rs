@@ -249,7 +249,8 @@ impl SecuritySettings {
         if dynamic_logins(config) == self.logins.load().read_with {
             return Ok(None);
         }
-        let (mut logins, fetched) = (Logins::of(config, read_file)?, self.token_keys());
+        let mut logins = Logins::of(config, read_file)?;
+        let fetched = self.token_keys();
         for offered in logins.offered.values_mut().flat_map(|offered| Arc::make_mut(offered).iter_mut()) {
             let Some(keys) = offered.token_rules.as_mut().and_then(|rules| Arc::make_mut(rules).keys.as_mut()) else {
                 continue;
@@ -266,7 +267,8 @@ impl SecuritySettings {
 impl Logins {
     fn of(config: &Config, read_file: ReadFile<'_>) -> Result<Logins, String> {
         let reader = LoginReader::new(Surroundings { java: config.java(), read_file });
-        let (mut offered, mut kerberos) = (BTreeMap::new(), BTreeMap::new());
+        let mut offered = BTreeMap::new();
+        let mut kerberos = BTreeMap::new();
         for listener in config.listeners().iter().filter(|listener| listener.protocol.has_sasl()) {
             offered.insert(listener.name.clone(), reader.mechanisms(config, &listener.name)?.into());
             kerberos.extend(reader.kerberos(config, &listener.name)?.map(|it| (listener.name.clone(), Arc::new(it))));

@@ -141,8 +141,8 @@ impl<'a> LoginReader<'a> {
             ));
         }
         let read = || {
-            let (entries, settings) =
-                (self.of_listener(config, listener, GSSAPI)?, config.on_listener(listener, Some(GSSAPI)));
+            let entries = self.of_listener(config, listener, GSSAPI)?;
+            let settings = config.on_listener(listener, Some(GSSAPI));
             let module = KerberosModule::find(&entries, self.around);
             let acceptor = module.and_then(|it| it.acceptor(&settings, session_max(&settings), position));
             acceptor.map_err(|why| format!("Listener {listener}: {why}"))

@@ -30,7 +30,8 @@ pub struct PrincipalMapping(Vec<MappingRule>);
 impl PrincipalMapping {
     /// Parses `DEFAULT` and `RULE:pattern/replacement/[L|U]`, separated by commas.
     pub fn parse(text: &str) -> Result<PrincipalMapping, String> {
-        let (mut rules, mut rest) = (Vec::new(), text);
+        let mut rules = Vec::new();
+        let mut rest = text;
         loop {
             rest = rest.trim_start_matches(|letter: char| letter == ',' || letter.is_ascii_whitespace());
             if rest.is_empty() {
@@ -98,7 +99,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 /// Reads `$1`, `${name}` and escapes. If `is_lenient`, as in Kafka's rules for certificates, the number of a missing
 /// group is literal text, unless the pattern has no group at all.
 pub(super) fn replacement(text: &str, pattern: &JavaPattern, is_lenient: bool) -> Option<Vec<Replacement>> {
-    let (mut parts, mut letters) = (Vec::new(), text.chars().peekable());
+    let mut parts = Vec::new();
+    let mut letters = text.chars().peekable();
     let digit = |letter: Option<&char>| letter?.to_digit(10).map(|digit| digit as usize);
     while let Some(letter) = letters.next() {
         parts.push(match (letter, digit(letters.peek())) {

@@ -64,7 +64,8 @@ pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Re
     if end == End::Outgoing && !["", "https", "ldaps"].contains(&algorithm.as_str()) {
         return Err(format!("ssl.endpoint.identification.algorithm={algorithm}: expected https, or an empty value"));
     }
-    let (protocols, cipher_suites) = (protocols(settings), settings.ssl_cipher_suites.clone());
+    let protocols = protocols(settings);
+    let cipher_suites = settings.ssl_cipher_suites.clone();
     reader.seen.push(format!("{end:?} {protocols:?} {cipher_suites:?} {algorithm:?} {rules:?}").into_bytes());
     Ok(TlsMaterial {
         identity,
@@ -167,12 +168,13 @@ impl MaterialReader<'_> {
     /// `is_used`: this end checks the certificates of the other one.
     fn trusted(&mut self, is_used: bool) -> Result<Vec<CertificateDer<'static>>, String> {
         const OF_JAVA: &str = "javax.net.ssl.trustStore";
-        let (settings, java) = (self.settings, self.around.java);
+        let settings = self.settings;
+        let java = self.around.java;
         if is_used {
             refuse_stricter_java(self.around)?;
         }
-        let (path, password) =
-            (settings.ssl_truststore_location.as_deref(), revealed(&settings.ssl_truststore_password));
+        let path = settings.ssl_truststore_location.as_deref();
+        let password = revealed(&settings.ssl_truststore_password);
         match (revealed(&settings.ssl_truststore_certificates), filled(path)) {
             (Some(_), Some(_)) => Err(format!("both {INLINE} and {LOCATION} are set")),
             (Some(text), None) => {

@@ -22,7 +22,8 @@ pub fn text(bytes: &[u8]) -> Option<String> {
 
 /// The blocks whose label ends with `kind`. Whatever stands between blocks is a comment, and so is a block behind `#`.
 pub fn blocks(text: &str, kind: &str) -> Result<Vec<PemBlock>, String> {
-    let (mut blocks, mut rest) = (Vec::new(), text);
+    let mut blocks = Vec::new();
+    let mut rest = text;
     while let Some((before, behind)) = rest.split_once(BEGIN) {
         let number = blocks.len() + 1;
         let malformed = |why: &str| format!("malformed PEM: {} number {number} {why}", kind.to_lowercase());

@@ -52,8 +52,10 @@ impl RoleMembership {
 
     /// The ACL that clients create, list and delete.
     pub fn acl(&self) -> Acl {
-        let (resource_type, pattern_type) = (ResourceType::User, PatternType::Literal);
-        let (principal, host) = (format!("{MEMBERS}:{}", self.role), WILDCARD.to_owned());
+        let resource_type = ResourceType::User;
+        let pattern_type = PatternType::Literal;
+        let principal = format!("{MEMBERS}:{}", self.role);
+        let host = WILDCARD.to_owned();
         Acl {
             pattern: ResourcePattern { resource_type, pattern_type, name: self.member.clone() },
             rule: AclRule { principal, host, operation: Operation::All, permission: Permission::Allow },

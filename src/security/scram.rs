@@ -301,7 +301,8 @@ impl ScramClient {
         let malformed = || "the server's first SCRAM message is malformed".to_owned();
         let answer = std::str::from_utf8(answer).map_err(|_| malformed())?;
         let field = |name: &str| answer.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(malformed);
-        let (nonce, salt) = (field("r=")?, BASE64.decode(field("s=")?).map_err(|_| malformed())?);
+        let nonce = field("r=")?;
+        let salt = BASE64.decode(field("s=")?).map_err(|_| malformed())?;
         let iterations: i32 = field("i=")?.parse().map_err(|_| malformed())?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err(
@@ -342,7 +343,8 @@ fn name(text: &str) -> Option<String> {
     let mut parts = text.split('=');
     name.push_str(parts.next()?);
     for part in parts {
-        let (escaped, rest) = (part.get(..2)?, part.get(2..)?);
+        let escaped = part.get(..2)?;
+        let rest = part.get(2..)?;
         name.push(match escaped {
             "2C" => ',',
             "3D" => '=',

@@ -169,7 +169,8 @@ impl<'a> StrimziOptions<'a> {
         let is_path = self.switch("force.jsonpath.username.extraction", false)?;
         let mut usernames = Vec::new();
         for kind in ["username", "fallback.username"] {
-            let (option, prefix) = (format!("{kind}.claim"), self.get(&format!("{kind}.prefix")));
+            let option = format!("{kind}.claim");
+            let prefix = self.get(&format!("{kind}.prefix"));
             let Some(text) = self.get(&option).map(str::trim).filter(|text| !text.is_empty()) else {
                 prefix.map_or(Ok(()), |_| Err(format!("{PREFIX}{kind}.prefix requires {PREFIX}{option}")))?;
                 continue;
@@ -196,7 +197,8 @@ impl<'a> StrimziOptions<'a> {
         let mut access = access.map_err(|why| format!("invalid {PREFIX}ssl.* options for {PREFIX}{name}: {why}"))?;
         let seconds = |name| self.number(name, 60).map(|it| Duration::from_secs(if it == 0 { 60 } else { it.into() }));
         access.timeout = seconds("connect.timeout.seconds")?.max(seconds("read.timeout.seconds")?);
-        let (retries, pause_ms) = (self.number("http.retries", 0)?, self.number("http.retry.pause.millis", 0)?.max(10));
+        let retries = self.number("http.retries", 0)?;
+        let pause_ms = self.number("http.retry.pause.millis", 0)?.max(10);
         Ok((url.to_owned(), access.retrying(pause_ms.into(), i64::from(pause_ms).saturating_mul(retries.into()))))
     }
 

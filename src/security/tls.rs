@@ -149,7 +149,8 @@ impl TlsMaterial {
 
     fn client(&self) -> Result<ClientConfig, String> {
         let provider = self.provider()?;
-        let (identity, versions) = (self.certified(&provider)?, self.versions(&provider)?);
+        let identity = self.certified(&provider)?;
+        let versions = self.versions(&provider)?;
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_protocol_versions(&versions).map_err(|why| why.to_string())?;
         let verifier = ServerVerifier { trust: self.trust()?, checks_host_names: self.checks_host_names };
@@ -210,13 +211,15 @@ impl<T> TlsEnd<T> {
         }
         (self.1)(next)?;
         let (Some(old), Some(new)) = (current.material.leaf(), next.leaf()) else { return Ok(()) };
-        let (old_name, new_name) = (distinguished_name(old)?, distinguished_name(new)?);
+        let old_name = distinguished_name(old)?;
+        let new_name = distinguished_name(new)?;
         if !allowed.name && !old_name.eq_ignore_ascii_case(&new_name) {
             return Err(format!(
                 "Keystore DistinguishedName does not match:  existing={{DN={old_name}}}, new={{DN={new_name}}}"
             ));
         }
-        let (old_names, new_names) = (alternative_names(old)?, alternative_names(new)?);
+        let old_names = alternative_names(old)?;
+        let new_names = alternative_names(new)?;
         if !allowed.alternatives && !old_names.is_subset(&new_names) {
             return Err(format!(
                 "Keystore SubjectAltNames do not match:  existing={{SAN={old_names:?}}}, new={{SAN={new_names:?}}}"

@@ -86,7 +86,9 @@ impl TokenKeys {
         (url, access, refresh): (String, WebAccess, Duration),
         strimzi: Option<StrimziRules>,
     ) -> Arc<TokenKeys> {
-        let (keys, missed, fetched_ms) = (ArcSwap::default(), Notify::new(), AtomicI64::new(0));
+        let keys = ArcSwap::default();
+        let missed = Notify::new();
+        let fetched_ms = AtomicI64::new(0);
         Arc::new(TokenKeys { url, keys, access, refresh, missed, strimzi, fetched_ms })
     }
 

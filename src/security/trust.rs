@@ -156,7 +156,8 @@ impl Trust {
 
 impl Anchor {
     fn new(der: CertificateDer<'static>) -> Option<Anchor> {
-        let (certificate, fields) = (X509::from_der(&der).ok()?, parsed(&der).ok()?);
+        let certificate = X509::from_der(&der).ok()?;
+        let fields = parsed(&der).ok()?;
         let is_authority = fields.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
         let signs = fields.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
         let is_old_root = certificate.version() == 0 && has_signed(&certificate, &certificate);

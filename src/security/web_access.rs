@@ -29,7 +29,8 @@ pub struct WebAccess {
 
 impl Default for WebAccess {
     fn default() -> WebAccess {
-        let (timeout, backoff) = (Duration::from_secs(10), Duration::from_millis(100));
+        let timeout = Duration::from_secs(10);
+        let backoff = Duration::from_millis(100);
         WebAccess { tls: None, java: JavaOptions::default(), timeout, backoff, backoff_max: Duration::ZERO }
     }
 }

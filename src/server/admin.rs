@@ -60,7 +60,8 @@ pub(super) fn serve(env: &Env, source: Arc<BackupSource>, partitions: &Partition
             return;
         }
     };
-    let (of_task, partitions) = (env.clone(), partitions.clone());
+    let of_task = env.clone();
+    let partitions = partitions.clone();
     spawn_vital(env, "admin socket", async move {
         loop {
             match listener.accept().await {

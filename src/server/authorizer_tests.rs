@@ -113,7 +113,8 @@ impl ErrorCodes {
         shape.fields.iter().for_each(|field| self.value(field.name, &field.kind, body));
         let Some(known) = &shape.tagged else { return };
         for _ in 0..body.unsigned_varint().unwrap() {
-            let (tag, size) = (body.unsigned_varint().unwrap(), body.unsigned_varint().unwrap());
+            let tag = body.unsigned_varint().unwrap();
+            let size = body.unsigned_varint().unwrap();
             match known.iter().find(|(known, _)| *known == tag) {
                 Some((_, Field { name, kind })) => self.value(name, kind, body),
                 None => drop(body.take(size as usize).unwrap()),
@@ -175,7 +176,8 @@ async fn every_api_answers_with_kafkas_error() {
         client.connection = connection(api.scope.covers(true));
         let mut errors = ErrorCodes::default();
         for version in api.versions.clone() {
-            let (request, response) = (schema::request(api.key, version), schema::response(api.key, version));
+            let request = schema::request(api.key, version);
+            let response = schema::response(api.key, version);
             let mut generator = Generator::new(version as u64);
             for _ in 0..20 {
                 let body = generator.body(request.unwrap());
@@ -243,7 +245,8 @@ async fn one_topic_is_denied_and_the_others_are_served() {
 #[tokio::test(start_paused = true)]
 async fn a_share_group_is_denied_as_a_whole() {
     let client = Client::new(Rule(|_, _, resource_type, _| resource_type != ResourceType::Group)).await;
-    let (group, member) = (StrBytes::from_static_str("g"), StrBytes::from_static_str("m"));
+    let group = StrBytes::from_static_str("g");
+    let member = StrBytes::from_static_str("m");
     let fetch = ShareFetchRequest::default().with_group_id(Some(group.clone().into()));
     assert_eq!(client.call(1, &fetch.with_member_id(Some(member.clone()))).await.error_code, 30);
     let acknowledge = ShareAcknowledgeRequest::default().with_group_id(Some(group.into()));

@@ -32,7 +32,8 @@ fn policy(settings: &BrokerSettings) -> BalancePolicy {
 
 /// Reports for ever, while there is another broker to move something to.
 async fn report_usage(services: Arc<Services>) {
-    let (env, mut images) = (&services.env, services.metadata.watch());
+    let env = &services.env;
+    let mut images = services.metadata.watch();
     while let Ok(controller) = images.wait_for(|image| image.brokers.len() > 1).await.map(|image| image.controller) {
         let partitions = services.partitions.clone();
         let measure = move || {

@@ -31,7 +31,8 @@ impl ConsolePort {
         takes_default: bool,
     ) -> Result<Option<ConsolePort>, String> {
         let config = services.config.load_full();
-        let (wanted, is_set) = (&config.broker().ottla_console_listener, config.is_set(KEY));
+        let wanted = &config.broker().ottla_console_listener;
+        let is_set = config.is_set(KEY);
         let Some(address) = HttpAddress::parse(wanted).filter(|_| is_set || takes_default) else { return Ok(None) };
         if !config.has_role("broker") {
             is_set.then(|| tracing::info!("{KEY} is ignored: this node is not a broker"));

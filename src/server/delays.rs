@@ -9,7 +9,8 @@ use ottla_broker::principal::Principal;
 use ottla_delay::{DelayParts, Delays};
 
 pub(super) fn start(services: &Arc<Services>) {
-    let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
+    let running = Arc::downgrade(services);
+    let here = (Ipv4Addr::LOCALHOST, 0).into();
     let delays = Delays::new(DelayParts {
         env: services.env.clone(),
         config: services.config.clone(),

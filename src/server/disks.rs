@@ -77,7 +77,8 @@ impl Disks {
     /// can be opened.
     pub(super) fn open(env: &Env, settings: &BrokerSettings, new: &NewNode) -> Result<Disks, NotTaken> {
         let paths = paths_of(settings);
-        let (mut surveys, mut lost) = (Vec::new(), Vec::new());
+        let mut surveys = Vec::new();
+        let mut lost = Vec::new();
         for (index, path) in paths.iter().enumerate() {
             match Survey::of(path) {
                 Ok(survey) => surveys.push((index, survey)),
@@ -160,7 +161,8 @@ fn open_records(
     ring: Option<&KeyRing>,
     lost: &mut Vec<LostDir>,
 ) -> Result<Vec<Arc<DataDir>>, NotTaken> {
-    let (mut directories, mut failures) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut failures = Vec::new();
     for (index, locked) in identified {
         match open_repaired(env, &locked, options, has_peers).and_then(|directory| with_ring(directory, ring)) {
             Ok(directory) => directories.push(directory),
@@ -282,7 +284,8 @@ fn identify(
     if directory.identity.is_some() {
         return Ok(());
     }
-    let (cluster_id, directory_id) = (cluster_id.to_string(), env.random_uuid());
+    let cluster_id = cluster_id.to_string();
+    let directory_id = env.random_uuid();
     directory.identify(Identity { cluster_id, node_id: settings.node_id, directory_id })
 }
 
@@ -340,7 +343,8 @@ fn agree(
         let Some(identity) = &directory.identity else { continue };
         let shown = directory.path.display();
         if identity.node_id != settings.node_id {
-            let (theirs, ours) = (identity.node_id, settings.node_id);
+            let theirs = identity.node_id;
+            let ours = settings.node_id;
             return Err(format!("node.id={ours}: {shown} belongs to node {theirs} according to its meta.properties"));
         }
         if cluster.is_some_and(|cluster| cluster != identity.cluster_id) {
@@ -384,7 +388,8 @@ impl SimulatedDisks {
     pub fn new(cluster_id: KafkaUuid, directory_id: KafkaUuid) -> SimulatedDisks {
         let metadata = parking_lot::Mutex::new(MemoryStore::new());
         let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
-        let (records, value_file_bytes_max) = (MemoryDisk::new(), VALUE_FILE_BYTES_MAX);
+        let records = MemoryDisk::new();
+        let value_file_bytes_max = VALUE_FILE_BYTES_MAX;
         SimulatedDisks {
             records,
             more: Vec::new(),
@@ -437,7 +442,8 @@ impl SimulatedDisks {
     }
 
     pub(super) fn open(&self, env: &Env, settings: &BrokerSettings) -> Result<Disks, String> {
-        let (mut options, first) = (dir_options(env, settings), (self.directory_id, self.records.clone()));
+        let mut options = dir_options(env, settings);
+        let first = (self.directory_id, self.records.clone());
         options.engine.value_file_bytes_max = self.value_file_bytes_max;
         let open_ring =
             |source| KeyRing::open_or_create(&RootKeys::load(source)?, RingPlace::Memory(self.ring.clone()));
@@ -451,8 +457,10 @@ impl SimulatedDisks {
         let directories = directories.collect::<Result<Vec<_>, String>>()?;
         let store = self.metadata.lock().clone();
         let metadata = EncryptedStore::open(store, ring.as_ref(), || Ok(())).map_err(|why| why.to_string())?;
-        let (cluster_id, directory_id) = (self.cluster_id.into(), self.directory_id);
-        let (snapshot_log_bytes, store) = (self.snapshot_log_bytes, self.store.clone());
+        let cluster_id = self.cluster_id.into();
+        let directory_id = self.directory_id;
+        let snapshot_log_bytes = self.snapshot_log_bytes;
+        let store = self.store.clone();
         Ok(Disks { directories, lost: Vec::new(), metadata, cluster_id, directory_id, snapshot_log_bytes, store })
     }
 }

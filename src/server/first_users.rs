@@ -21,8 +21,10 @@ pub(super) async fn add(
     if config.first_users().is_empty() || !config.has_role("controller") {
         return Ok(());
     }
-    let (of_task, store, users, features) =
-        (env.clone(), store.clone(), config.first_users().to_vec(), features.to_vec());
+    let of_task = env.clone();
+    let store = store.clone();
+    let users = config.first_users().to_vec();
+    let features = features.to_vec();
     let written = env.blocking(move || write(&of_task, &*store, &users, &features)).await;
     written.map_err(|why| format!("cannot store the users from KAFKA_CLIENT_USERS: {why}"))
 }

@@ -151,7 +151,8 @@ impl Server {
             memory::divide(&env, config, ottla_storage::idle_memory::limit());
             let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
             let disks = Box::pin(open_disks(&env, config.broker().clone(), new)).await?;
-            let (directories, disks) = (disks.directories.clone(), Disks { metadata: wrap(disks.metadata), ..disks });
+            let directories = disks.directories.clone();
+            let disks = Disks { metadata: wrap(disks.metadata), ..disks };
             let started = tokio::select! {
                 biased;
                 started = Box::pin(Server::start_on((env, start), disks, (seen, opens))) => started,
@@ -179,22 +180,20 @@ impl Server {
         disks: Disks,
         (seen, opens): (impl FnOnce(&Arc<Services>), impl FnOnce()),
     ) -> Result<Server, String> {
-        let (began, config) = (env.now(), start.loaded.config.clone());
+        let began = env.now();
+        let config = start.loaded.config.clone();
         let security = security::open(&env, &config).await?;
         let listeners = Listeners::bind(&env, config.listeners()).await.map_err(|why| format!("listeners: {why}"))?;
         let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
-        let (data_paths, cluster_id) = (disks.paths(), disks.cluster_id.to_string());
-        let (source, bucket) = (backup::BackupSource::of(&disks, &config), disks.bucket(&env, &config)?);
+        let data_paths = disks.paths();
+        let cluster_id = disks.cluster_id.to_string();
+        let source = backup::BackupSource::of(&disks, &config);
+        let bucket = disks.bucket(&env, &config)?;
+        let quorum_disk = QuorumDisk::of(&disks);
         let node = BrokerId(config.broker().node_id);
         let shared_config = Arc::new(ArcSwap::from_pointee(config));
         let lag_max = Duration::from_millis(shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64);
         let partitions = Partitions::new(ReplicationContext::new(&env, node, lag_max), disks.directories, disks.lost);
-        let quorum_disk = QuorumDisk {
-            store: disks.metadata.clone(),
-            id: disks.directory_id,
-            cluster: disks.cluster_id,
-            snapshot_log_bytes: disks.snapshot_log_bytes,
-        };
         let parts = (&partitions, quorum_disk, &security.to_controllers);
         let metadata = start_metadata(&env, &shared_config, parts, &addresses).await?;
         let is_broker = shared_config.load().has_role("broker");
@@ -341,13 +340,16 @@ async fn start_reconciler(
     config: &Arc<ArcSwap<Config>>,
     incarnation: Option<KafkaUuid>,
 ) -> Result<Reconciler, String> {
-    let (of_task, partitions, config) = (env.clone(), partitions.clone(), config.clone());
+    let of_task = env.clone();
+    let partitions = partitions.clone();
+    let config = config.clone();
     env.blocking(move || Reconciler::new(&of_task, &partitions, config, incarnation)).await
 }
 
 /// Serves requests, and keeps to the settings about connections as they change.
 fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiver<Arc<Config>>) -> Network {
-    let (limits, quotas) = (limits_of(&services.config.load()), services.quotas.clone());
+    let limits = limits_of(&services.config.load());
+    let quotas = services.quotas.clone();
     let limits = NetworkLimits { in_flight_bytes_max: services.env.memory().shares().request_bytes, ..limits };
     let listeners = listeners.secured(&services.logins.settings.listeners).reporting_to(&services.refusals);
     let listeners = listeners.behind_proxies(&services.config.load());
@@ -359,7 +361,9 @@ fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiv
 
 /// Starts the tasks that maintain the partitions of this broker.
 fn start_partition_tasks(services: &Arc<Services>) {
-    let (env, partitions, config) = (&services.env, &services.partitions, &services.config);
+    let env = &services.env;
+    let partitions = &services.partitions;
+    let config = &services.config;
     let sweep = RetentionSweep { env: env.clone(), partitions: partitions.clone(), config: config.clone() };
     spawn_vital(env, "producer expiration", sweep.clone().forget_producers());
     spawn_vital(env, "retention", sweep.run());
@@ -450,7 +454,9 @@ async fn limit(network: Network, mut settings: watch::Receiver<Arc<Config>>) {
 async fn open_disks(env: &Env, settings: BrokerSettings, new: NewNode) -> Result<Disks, String> {
     let deadline = env.now() + LOCK_TIMEOUT;
     loop {
-        let (of_disks, settings, new) = (env.clone(), settings.clone(), new.clone());
+        let of_disks = env.clone();
+        let settings = settings.clone();
+        let new = new.clone();
         match env.blocking(move || Disks::open(&of_disks, &settings, &new)).await {
             Err(NotTaken::InUse(_)) if env.now() < deadline => env.sleep(LOCK_PAUSE).await,
             Err(not_taken) => return Err(not_taken.why()),
@@ -468,9 +474,21 @@ struct QuorumDisk {
     snapshot_log_bytes: u64,
 }
 
+impl QuorumDisk {
+    fn of(disks: &Disks) -> QuorumDisk {
+        QuorumDisk {
+            store: disks.metadata.clone(),
+            id: disks.directory_id,
+            cluster: disks.cluster_id,
+            snapshot_log_bytes: disks.snapshot_log_bytes,
+        }
+    }
+}
+
 /// Checks with the settings of the start, unless the switch for old clients has changed: it admits further keys.
 fn settings_check(live: &Arc<ArcSwap<Config>>) -> ottla_metadata::SettingsCheck {
-    let (first, live) = (live.load_full(), live.clone());
+    let first = live.load_full();
+    let live = live.clone();
     Arc::new(move |kind: ResourceKind, name: &str, settings: &SettingMap| {
         let now = live.load_full();
         let is_same =
@@ -559,7 +577,8 @@ async fn check_data(
         restored::check(partitions, metadata, &quorum::settings(config, addresses))?;
         without_tier::check(config, &metadata.image())?;
     }
-    let (partitions, image) = (partitions.clone(), metadata.image());
+    let partitions = partitions.clone();
+    let image = metadata.image();
     if config.broker().ottla_unclean_start_enable || quorum::is_one_of_several(config) || image.brokers.len() > 1 {
         return Ok(());
     }
@@ -645,7 +664,8 @@ async fn observe(
     health: Health,
     announces: bool,
 ) -> Result<(Arc<Collector>, Option<SocketAddr>), String> {
-    let (env, config) = (&services.env, services.config.load_full());
+    let env = &services.env;
+    let config = services.config.load_full();
     let collector = Arc::new(Collector::new(services.clone(), network.stats(), health));
     let web = Arc::clone(web);
     collector.further.get_or_init(|| Box::new(move || web.readings()));

@@ -207,7 +207,8 @@ impl LifecycleTask {
         let timeout = self.of.config().broker().initial_broker_registration_timeout_ms;
         let deadline = env.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
         let mut pause = RETRY;
-        let (mut logged, mut warned) = (false, false);
+        let mut logged = false;
+        let mut warned = false;
         loop {
             let refused = match metadata.register_broker(self.of.registration.clone()).await {
                 Ok(epoch) => {
@@ -276,7 +277,8 @@ impl LifecycleTask {
             let next = match self.of.metadata.heartbeat(heartbeat).await {
                 Ok(answer) if answer.shut_down && want_shut_down => return EpochEnd::ShutDown,
                 Ok(answer) => {
-                    (answered_at, pause) = (self.of.env.now(), RETRY);
+                    answered_at = self.of.env.now();
+                    pause = RETRY;
                     let fenced = answer.fenced || self.is_hidden_from_clients();
                     if !want_shut_down {
                         self.note(fenced);

@@ -10,7 +10,8 @@ use ottla_mirror::{MirrorParts, Mirrors};
 const NAME: &str = "ottla-mirror";
 
 pub(super) fn start(services: &Arc<Services>) {
-    let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
+    let running = Arc::downgrade(services);
+    let here = (Ipv4Addr::LOCALHOST, 0).into();
     let mirrors = Mirrors::start(MirrorParts {
         env: services.env.clone(),
         config: services.config.clone(),

@@ -14,7 +14,8 @@ pub(super) fn settings_on(config: &Config, addresses: &[(String, SocketAddr)], d
     let is_confirmed = confirmed.map(|id| id == "any" || KafkaUuid::parse(id) == Some(directory));
     // The start itself writes the first users, as a format by hand would.
     let format_confirms = is_confirmed.unwrap_or(config.first_users().is_empty());
-    let (formatted, unconfirmed) = (is_confirmed == Some(true), (!format_confirms).then_some(directory));
+    let formatted = is_confirmed == Some(true);
+    let unconfirmed = (!format_confirms).then_some(directory);
     QuorumSettings { formatted, unconfirmed, ..settings(config, addresses) }
 }
 

@@ -69,7 +69,8 @@ pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &Quoru
     let Some((_, path)) = partitions.log_dirs().paths().find(|(_, path)| is_unrecovered_copy(path)) else {
         return Ok(());
     };
-    let (path, voters) = (path.display(), metadata.controllers());
+    let path = path.display();
+    let voters = metadata.controllers();
     if voters.iter().all(|(node, _)| *node == partitions.node()) {
         return Ok(());
     }

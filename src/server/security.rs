@@ -32,7 +32,8 @@ pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, S
 pub(super) fn open<'a>(env: &'a Env, config: &'a Config) -> BoxFuture<'a, Result<SecuritySettings, String>> {
     Box::pin(async move {
         ottla_connect::check_stores(env, config).await.map_err(|error| error.to_string())?;
-        let (is_alone, config) = (config.is_alone(), config.clone());
+        let is_alone = config.is_alone();
+        let config = config.clone();
         let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
         for keys in security.token_keys() {
             match token_keys::renew(env, &keys).await {
@@ -63,7 +64,8 @@ pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc
     if !services.logins.settings.is_used() {
         return;
     }
-    let (env, services) = (&services.env, services.clone());
+    let env = &services.env;
+    let services = services.clone();
     services.logins.settings.warnings(env.wall_ms()).iter().for_each(|warning| tracing::warn!("{warning}"));
     for keys in services.logins.settings.token_keys() {
         spawn_vital(env, "token keys", token_keys::follow(env.clone(), keys));
@@ -85,7 +87,8 @@ pub(super) async fn renew(services: &Services) {
     if !services.logins.settings.is_used() {
         return;
     }
-    let (security, config) = (services.logins.settings.clone(), services.config.clone());
+    let security = services.logins.settings.clone();
+    let config = services.config.clone();
     let renew = move || security.renew(&config.load(), &|path: &str| std::fs::read(path));
     for change in services.env.blocking(renew).await {
         match change {

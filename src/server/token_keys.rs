@@ -28,7 +28,8 @@ pub(super) async fn renew(env: &Env, keys: &TokenKeys) -> Result<usize, String> 
 /// Refreshes the JWKS for as long as the broker runs.
 pub(super) async fn follow(env: Env, keys: Arc<TokenKeys>) {
     let regular = if file_of_url(&keys.url).is_some() { RETRY_PAUSE } else { keys.refresh };
-    let (mut pause, pause_min) = (regular, strimzi_rules(&keys).map_or(PAUSE_MIN, |rules| rules.refresh_pause));
+    let mut pause = regular;
+    let pause_min = strimzi_rules(&keys).map_or(PAUSE_MIN, |rules| rules.refresh_pause);
     loop {
         env.sleep(pause_min).await;
         env.timeout(pause.saturating_sub(pause_min), keys.missed.notified()).await;

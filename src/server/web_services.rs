@@ -39,7 +39,8 @@ impl WebServices {
         is_program: bool,
     ) -> Result<Arc<WebServices>, String> {
         let config = services.config.load_full();
-        let (broker, later) = (config.broker(), later_settings(&config));
+        let broker = config.broker();
+        let later = later_settings(&config);
         let registry_listener = listener(services, "registry", &broker.ottla_registry_listener).await?;
         let proxy = listener(services, "rest", &broker.ottla_rest_listener).await?.map(|listener| {
             let settings = RestSettings {
@@ -135,7 +136,8 @@ impl WebServices {
 
 /// The registry of this node, which Produce asks from now on.
 pub(super) fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRegistry> {
-    let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
+    let running = Arc::downgrade(services);
+    let here = (Ipv4Addr::LOCALHOST, 0).into();
     let client =
         move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("ottla-registry"), here, id));
     let parts = RegistryParts {

@@ -43,7 +43,9 @@ impl AbortedTransaction {
         if version != ROW_VERSION || row.len() != ROW_BYTES {
             return None;
         }
-        let (producer_id, first_offset, last_stable_offset) = (rest.get_i64(), rest.get_i64(), rest.get_i64());
+        let producer_id = rest.get_i64();
+        let first_offset = rest.get_i64();
+        let last_stable_offset = rest.get_i64();
         let is_sound = 0 <= first_offset && first_offset < last_offset && last_stable_offset <= last_offset + 1;
         is_sound.then_some(AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset })
     }

@@ -157,7 +157,8 @@ pub struct Pass {
 impl Pass {
     pub fn new(engine: Engine, number: LogNumber, start: PassStart, horizon: Horizon, keys: KeyOffsets) -> Pass {
         let learnt_to = start.dirt.from;
-        let (aborted, transactions) = (None, Transactions::default());
+        let aborted = None;
+        let transactions = Transactions::default();
         Pass { engine, number, start, horizon, keys, learnt_to, full: false, aborted, transactions, cipher: None }
     }
 
@@ -184,7 +185,9 @@ impl Pass {
             let aborted = self.aborted.as_ref().is_some_and(|aborted| aborted.has(&header));
             if !header.is_control() && !aborted {
                 let (header, batch) = self.opened(&header, &batch)?;
-                let (keys, full, from) = (&mut self.keys, &mut self.full, self.start.dirt.from);
+                let keys = &mut self.keys;
+                let full = &mut self.full;
+                let from = self.start.dirt.from;
                 let read = clean::visit_keys(&batch, &mut |key, offset| {
                     *full |= offset >= from && !*full && !keys.put(key, offset);
                 });
@@ -313,7 +316,8 @@ impl Pass {
 
     fn batches(&self, chunk: &Chunk) -> Result<Vec<(BatchHeader, Bytes)>, String> {
         let range = (keys::batch(self.number, chunk.base_offset), keys::batch(self.number, chunk.next_offset));
-        let (mut found, mut broken) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut broken = None;
         let visited = self.engine.scan(Family::Batches, range, &mut |key, value| {
             match sound_batch(self.number, key, &value) {
                 Ok(header) => found.push((header, value)),

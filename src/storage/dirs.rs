@@ -197,7 +197,8 @@ impl LockedDir {
 fn unwritable(path: &Path, action: &str, error: &io::Error) -> NotTaken {
     let mut why = format!("log.dirs: cannot {action}: {error}");
     if error.kind() == io::ErrorKind::PermissionDenied {
-        let (user, shown) = (rustix::process::geteuid().as_raw(), path.display());
+        let user = rustix::process::geteuid().as_raw();
+        let shown = path.display();
         let create = if path.exists() { String::new() } else { format!("mkdir -p {shown} && ") };
         why += &format!(
             ". This process runs as user {user}. Make that user the owner of the directory or mounted volume: \
@@ -426,7 +427,8 @@ impl DataDir {
         let tail = Arc::new(TailCache::new(options.tail_bytes));
         let reserve = Arc::new(Reserve::new(options.reserve_bytes));
         let home = Arc::new(LogHome { directory: id, engine, tail, reserve });
-        let (next_number, logs_open) = (Mutex::new(next_number), AtomicUsize::new(0));
+        let next_number = Mutex::new(next_number);
+        let logs_open = AtomicUsize::new(0);
         let finalized_level = AtomicI16::new(0);
         let last_backup_ms = Mutex::new(match holder {
             Holder::Disk { .. } => last_backup::read(&path),
@@ -547,8 +549,10 @@ impl DataDir {
 
     fn checked_space(&self) -> Option<Space> {
         let space = self.space()?;
-        let (reserve, path) = (&self.home.reserve, self.path.display());
-        let (usable_bytes, queued_bytes) = (space.usable_bytes, self.home.engine.queued_bytes() as u64);
+        let reserve = &self.home.reserve;
+        let path = self.path.display();
+        let usable_bytes = space.usable_bytes;
+        let queued_bytes = self.home.engine.queued_bytes() as u64;
         match reserve.note_free_space(space, queued_bytes) {
             Some(ReserveChange::Reached) => {
                 let reserve_bytes = reserve.bytes();
@@ -590,7 +594,9 @@ impl DataDir {
 
     /// See [`Engine::keep_up`]. What the rules say about the disk is measured here.
     pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: UpkeepRules) -> Result<bool, StorageFailure> {
-        let (directory, engine, reserve) = (self.clone(), &self.home.engine, &self.home.reserve);
+        let directory = self.clone();
+        let engine = &self.home.engine;
+        let reserve = &self.home.reserve;
         let is_starved = reserve.is_starved();
         DirCare(self).raise_format()?;
         engine.set_space_wanted(is_starved);
@@ -701,7 +707,8 @@ mod tests {
     #[test]
     fn a_denied_permission_names_the_user_and_the_cure() {
         let root = tempfile::tempdir().unwrap();
-        let (user, shown) = (fs::metadata(root.path()).unwrap().uid(), root.path().display());
+        let user = fs::metadata(root.path()).unwrap().uid();
+        let shown = root.path().display();
         let why = |path: &Path, code| unwritable(path, "open it", &io::Error::from_raw_os_error(code)).why();
         let denied = why(root.path(), libc::EACCES);
         assert!(denied.contains(&format!("runs as user {user}.")), "{denied}");

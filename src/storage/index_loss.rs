@@ -50,7 +50,8 @@ impl KeyGap {
 
     /// True if it holds a key from `first` to `last`, both included.
     pub(crate) fn overlaps(&self, family: Family, (first, last): (Key, Key)) -> bool {
-        let (first, last) = (place_of_key(first.as_slice()), place_of_key(last.as_slice()));
+        let first = place_of_key(first.as_slice());
+        let last = place_of_key(last.as_slice());
         self.family == family as u8 && self.first <= last && first <= self.last
     }
 }

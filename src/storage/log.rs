@@ -226,7 +226,8 @@ impl PartitionLog {
         }
         let sequence = self.check_sequence(&incoming.checked.header, incoming.origin);
         if let Ok(Sequence::Duplicate { base_offset, last_offset, append_time_ms }) = sequence {
-            let (end_offset, epoch) = (last_offset + 1, incoming.epoch);
+            let end_offset = last_offset + 1;
+            let epoch = incoming.epoch;
             return Ok(Appended { base_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
         // The space check comes after the duplicate check, since a duplicate needs no space. It comes before the
@@ -259,7 +260,8 @@ impl PartitionLog {
         }
         if !self.producers.check_marker(marker)? {
             // The marker's own offset is not needed: it is committed once the current log end is.
-            let (end_offset, append_time_ms) = (self.state.log_end, ottla_records::NO_TIMESTAMP);
+            let end_offset = self.state.log_end;
+            let append_time_ms = ottla_records::NO_TIMESTAMP;
             return Ok(Appended { base_offset: end_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
         let origin = AppendOrigin::Coordinator;
@@ -422,8 +424,11 @@ impl PartitionLog {
 
     /// A read of at least one batch from disk, which the tail cache does not grow for. `from` is below `up_to`.
     pub fn read_aside(&self, from: Offset, up_to: Offset, bytes_max: usize) -> ColdRead {
-        let (home, number, epochs) = (self.home.clone(), self.number, self.epochs.clone());
-        let (id, may_have_aborted) = (self.state.id, self.aborted.may_be_stored());
+        let home = self.home.clone();
+        let number = self.number;
+        let epochs = self.epochs.clone();
+        let id = self.state.id;
+        let may_have_aborted = self.aborted.may_be_stored();
         ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one: true }
     }
 
@@ -484,7 +489,8 @@ impl PartitionLog {
 
     fn drop_chunks(&mut self, write: &mut Write) {
         let log_start = self.state.log_start;
-        let (first, mut kept_from) = (self.closed.front().unwrap_or(&self.state.open).base_offset, None);
+        let first = self.closed.front().unwrap_or(&self.state.open).base_offset;
+        let mut kept_from = None;
         while let Some(chunk) = self.closed.front().copied() {
             if chunk.next_offset > log_start {
                 kept_from = Some(chunk.base_offset);
@@ -528,7 +534,8 @@ impl PartitionLog {
         offset: Offset,
         is_chosen: impl Fn(ProducerId) -> bool,
     ) -> Result<(), StorageFailure> {
-        let (changed, mut write) = (self.producers.forget_before(offset, is_chosen), Write::new());
+        let changed = self.producers.forget_before(offset, is_chosen);
+        let mut write = Write::new();
         for producer in &changed {
             match self.producers.encode_one(*producer) {
                 Some(row) => write.put(Family::State, keys::producer(self.number, *producer), row),

@@ -126,7 +126,8 @@ impl Producer {
         }
         let expected = if is_new_epoch { 0 } else { self.next_sequence() };
         if header.base_sequence != expected {
-            let (producer, sequence) = (header.producer_id, header.base_sequence);
+            let producer = header.producer_id;
+            let sequence = header.base_sequence;
             tracing::debug!(producer, sequence, expected, "out of order sequence number");
             return Err(ErrorCode::OutOfOrderSequenceNumber);
         }
@@ -383,7 +384,8 @@ impl Producers {
     /// row, call [`Producers::release_completed`] to mark the ended transactions that are stable.
     pub fn decode_one(&mut self, row: &[u8]) -> Result<ProducerId, String> {
         let (id, producer) = decode(row)?;
-        let (first_offset, ended) = (producer.txn_first_offset, producer.ended);
+        let first_offset = producer.txn_first_offset;
+        let ended = producer.ended;
         let replaced = self.producers.insert(id, Box::new(producer));
         if let Some(stale) = replaced.and_then(|old| old.txn_first_offset) {
             self.ongoing.remove(&stale);
@@ -444,7 +446,8 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
         });
     }
     if version == ROW_VERSION_ENDED {
-        let (first_offset, marker_offset) = (row.try_get_i64().map_err(cut)?, row.try_get_i64().map_err(cut)?);
+        let first_offset = row.try_get_i64().map_err(cut)?;
+        let marker_offset = row.try_get_i64().map_err(cut)?;
         producer.ended = Some(EndedTransaction { first_offset, marker_offset });
     }
     if row.has_remaining() { Err("the entry has trailing bytes".into()) } else { Ok((id, producer)) }

@@ -66,8 +66,11 @@ pub struct Reserve {
 impl Reserve {
     /// A reserve as set by `ottla.disk.reserve.bytes`. It admits everything until the first check.
     pub fn new(setting: i64) -> Reserve {
-        let (bytes, since, check_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
-        let (free, (low, is_pretended, wanted, credit)) = (AtomicU64::new(u64::MAX), Default::default());
+        let bytes = AtomicU64::new(0);
+        let since = AtomicU64::new(0);
+        let check_due = Notify::new();
+        let free = AtomicU64::new(u64::MAX);
+        let (low, is_pretended, wanted, credit) = Default::default();
         Reserve { setting, bytes, free, total: AtomicU64::new(0), since, low, is_pretended, wanted, credit, check_due }
     }
 
@@ -120,7 +123,8 @@ impl Reserve {
     /// Counts `bytes` of a background writer, if they leave the reserve and room to rewrite two files of `file_bytes`.
     /// With less, it needs credit, and leaves half of the reserve.
     pub(crate) fn claim(&self, bytes: u64, file_bytes: u64) -> bool {
-        let (left, reserve) = (self.left().saturating_sub(bytes), self.bytes());
+        let left = self.left().saturating_sub(bytes);
+        let reserve = self.bytes();
         let spend = |credit: u64| (credit > 0).then(|| credit.saturating_sub(bytes));
         let is_granted = left >= reserve.saturating_add(2 * file_bytes)
             || (left > reserve / 2 && self.credit.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok());

@@ -65,7 +65,8 @@ pub fn forecast(
     settings: &RetentionSettings,
     now_ms: WallMillis,
 ) -> Option<(Offset, [bool; 2])> {
-    let (mut head, mut left) = (Vec::new(), bytes);
+    let mut head = Vec::new();
+    let mut left = bytes;
     for chunk in chunks {
         left = left.max(chunk.bytes);
         if !is_too_old(&chunk, settings.retention_ms, now_ms) && !is_too_much(&chunk, settings.retention_bytes, left) {

@@ -58,7 +58,9 @@ impl LogState {
             return None;
         }
         let id = TopicIdPartition { topic: KafkaUuid(rest.get_u128()), partition: rest.get_i32() };
-        let (log_start, log_end, high_watermark) = (rest.get_i64(), rest.get_i64(), rest.get_i64());
+        let log_start = rest.get_i64();
+        let log_end = rest.get_i64();
+        let high_watermark = rest.get_i64();
         let bytes = rest.get_u64();
         let open = take_chunk(&mut rest)?;
         let sound = 0 <= log_start && log_start <= log_end && high_watermark <= log_end && id.partition >= 0;
@@ -116,8 +118,10 @@ fn take_chunk(rest: &mut &[u8]) -> Option<Chunk> {
     if rest.remaining() < 32 {
         return None;
     }
-    let (base_offset, next_offset) = (rest.get_i64(), rest.get_i64());
-    let (bytes, max_timestamp) = (rest.get_u64(), rest.get_i64());
+    let base_offset = rest.get_i64();
+    let next_offset = rest.get_i64();
+    let bytes = rest.get_u64();
+    let max_timestamp = rest.get_i64();
     (0 <= base_offset && base_offset <= next_offset).then_some(Chunk { base_offset, next_offset, bytes, max_timestamp })
 }
 

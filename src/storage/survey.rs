@@ -60,7 +60,8 @@ fn is_empty(folder: &Path) -> io::Result<bool> {
 fn kafka_file(folder: &Path) -> io::Result<Option<PathBuf>> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (name, path) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let path = entry.path();
         let Some(name) = name.to_str() else { continue };
         if KAFKA_FILES.contains(&name) {
             return Ok(Some(path));

@@ -66,7 +66,9 @@ pub enum Tail {
 impl TailCache {
     /// A cache of at most `bytes_max` bytes of batches.
     pub fn new(bytes_max: usize) -> TailCache {
-        let (logs, order, reach) = (HashMap::default(), VecDeque::new(), Reach::new(bytes_max));
+        let logs = HashMap::default();
+        let order = VecDeque::new();
+        let reach = Reach::new(bytes_max);
         let state = CachedLogs { logs, order, count: 0, bytes: 0, appended: 0, reach, slabs: Slabs::default() };
         TailCache { state: Mutex::new(state), bytes_max }
     }
@@ -90,7 +92,8 @@ impl TailCache {
             return self.forget(log);
         }
         let mut state = self.state.lock();
-        let (at, length) = (state.appended, batch.len());
+        let at = state.appended;
+        let length = batch.len();
         state.appended += length as u64;
         state.bytes += length;
         state.count += 1;
@@ -124,7 +127,8 @@ impl TailCache {
             }
         };
         let start = index_of(batches, from);
-        let (mut end, mut bytes) = (start, 0);
+        let mut end = start;
+        let mut bytes = 0;
         for cached in batches.range(start..) {
             bytes += cached.batch.len();
             if cached.base >= up_to || (bytes > bytes_max && !(end == start && at_least_one)) {
@@ -211,7 +215,8 @@ impl CachedLogs {
     /// Evicts the oldest batches until the cache is at its target size. Stops early, returning true, once `least` bytes
     /// and [`DROPPED_AT_ONCE`] batches are evicted.
     fn trim(&mut self, least: usize) -> bool {
-        let (mut count, end) = (0, self.bytes.saturating_sub(least));
+        let mut count = 0;
+        let end = self.bytes.saturating_sub(least);
         while self.is_too_much() {
             if count >= DROPPED_AT_ONCE && self.bytes <= end {
                 return true;

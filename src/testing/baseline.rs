@@ -29,7 +29,8 @@ const FEWER_LISTENERS: [i16; 2] = [1, 50];
 fn every_api_is_served_in_the_versions_of_kafka() {
     let mut known = BTreeSet::new();
     for fact in facts("api") {
-        let (key, name): (i16, _) = (fact[0].parse().unwrap(), fact[1]);
+        let key: i16 = fact[0].parse().unwrap();
+        let name = fact[1];
         let Some(api) = table::find(key) else { continue };
         known.insert(key);
         assert_eq!(api.name, name);
@@ -130,7 +131,9 @@ fn every_public_setting_has_a_row_that_agrees() {
         ("client-metrics", SUBSCRIPTION_ROWS),
     ]);
     let mut wrong = Vec::new();
-    let (mut known, mut defaults, mut words) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut known = BTreeSet::new();
+    let mut defaults = BTreeSet::new();
+    let mut words = BTreeSet::new();
     for fact in facts("setting") {
         let [kind, name, value_type, default, valid, public, update] = fact[..] else { panic!("{fact:?}") };
         known.insert((kind, name));

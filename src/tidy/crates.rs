@@ -85,7 +85,8 @@ fn the_console_escapes_all_text() {
 #[test]
 fn the_tests_of_every_crate_use_the_same_outside_crates() {
     let read = |file| fs::read_to_string(root().join(file)).unwrap();
-    let (workspace, all) = (read("Cargo.toml"), read("src/dependencies/Cargo.toml"));
+    let workspace = read("Cargo.toml");
+    let all = read("src/dependencies/Cargo.toml");
     let mut outside = keys(&workspace, "[workspace.dependencies]");
     outside.retain(|name| !name.starts_with("ottla"));
     assert!(outside.contains("rocksdb"));

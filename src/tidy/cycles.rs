@@ -57,7 +57,8 @@ fn imports(files: &SourceFiles) -> Imports<'_> {
 }
 
 fn reachable<'a>(imports: &Imports<'a>, from: &'a str) -> BTreeSet<&'a str> {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+    let mut seen = BTreeSet::new();
+    let mut next = vec![from];
     while let Some(file) = next.pop() {
         next.extend(imports[file].iter().copied().filter(|file| seen.insert(*file)));
     }

@@ -1,8 +1,9 @@
-//! The shape of production code: short functions and handlers, and one meaning for each type name.
+//! The shape of production code: short functions and handlers, one binding to a `let`, and one meaning for each type
+//! name.
 
 use std::collections::BTreeMap;
 
-use crate::rules::{assert_none, example, production};
+use crate::rules::{assert_none, code, example, production};
 use crate::sources::{SourceFiles, sources};
 
 const FUNCTION_LINES_MAX: usize = 70;
@@ -48,6 +49,49 @@ fn ambiguous_types(files: &SourceFiles) -> Vec<String> {
     }
     let twice = places.iter().filter(|(_, files)| files.len() > 1);
     twice.map(|(name, files)| format!("{name}: {}", files.join(", "))).collect()
+}
+
+/// Statements that bind the parts of a tuple literal. `let … else` may, because it tests several patterns at once.
+fn tuple_bindings(files: &SourceFiles) -> Vec<String> {
+    let mut wrong = Vec::new();
+    for (file, text) in files {
+        let code = String::from_iter(code(text).map(|line| format!("\n{}", line.trim())));
+        for (at, _) in code.match_indices("\nlet (") {
+            let Some(rest) = after_tuple(&code[at + "\nlet ".len()..]) else { continue };
+            let value = rest.strip_prefix(" =").map(str::trim_start);
+            if value.and_then(after_tuple).is_some_and(|rest| rest.starts_with(';')) {
+                wrong.push(format!("{file}: write one `let` each: {}", code[at + 1..].lines().next().unwrap_or("")));
+            }
+        }
+    }
+    wrong
+}
+
+/// The text after the tuple with which `text` begins; `None` if it begins with anything else.
+fn after_tuple(text: &str) -> Option<&str> {
+    let mut depth = 0;
+    let mut has_comma = false;
+    for (at, letter) in text.strip_prefix('(')?.char_indices() {
+        match letter {
+            ')' if depth == 0 => return has_comma.then_some(&text[at + 2..]),
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth -= 1,
+            ',' if depth == 0 => has_comma = true,
+            _ => {}
+        }
+    }
+    None
+}
+
+#[test]
+fn a_let_binds_one_value() {
+    assert_none(&tuple_bindings(&sources()));
+    let count = |text| tuple_bindings(&example(&[("src/a.rs", text)])).len();
+    assert_eq!(count("let (a, b) = (f(1, 2), [3, 4]);\n    let (c, d) =\n        (5, 6);"), 2);
+    assert_eq!(
+        count("let (a, b) = f(1, 2);\nlet (c, d) = (1, 2).into();\nlet (Some(e), f) = (g, h) else { return };"),
+        0
+    );
 }
 
 #[test]

@@ -131,7 +131,9 @@ impl RunCache {
     pub fn read(self: &Arc<Self>, reading: &TierReading<'_>) -> TierRead {
         let mut visit = CacheVisit { cache: self, parts: &mut self.parts.lock(), reading, now: self.env.now() };
         let mut found = TierBatches { order: u32::MAX, ..TierBatches::default() };
-        let (mut next, mut bytes, mut streak) = (reading.from, 0, 0);
+        let mut next = reading.from;
+        let mut bytes = 0;
+        let mut streak = 0;
         let mut is_full = false;
         while let Some(run) = reading.log.runs.get(reading.log.index_of(next)).filter(|_| !is_full) {
             let (head, index, batches) = match visit.block_at(run, next, &mut streak) {
@@ -149,7 +151,8 @@ impl RunCache {
                 if is_full {
                     break;
                 }
-                (next, bytes) = (header.next_offset(), bytes + batch.len());
+                next = header.next_offset();
+                bytes = bytes + batch.len();
                 found.batches.push(batch.clone());
             }
             let overlaps = |it: &&AbortedRange| from < next && it.first_offset < next && it.last_offset >= from;
@@ -171,7 +174,8 @@ impl RunCache {
     }
 
     pub fn free_idle(&self) {
-        let (parts, now) = (&mut *self.parts.lock(), self.env.now());
+        let parts = &mut *self.parts.lock();
+        let now = self.env.now();
         let idle = parts.by_id.iter().filter(|(_, part)| part.is_untouched(now, IDLE_AFTER)).map(|(id, _)| *id);
         idle.collect::<Vec<_>>().into_iter().for_each(|id| parts.remove(id));
     }
@@ -194,7 +198,8 @@ impl RunCache {
         let (state, blocks) = loaded.unwrap_or_else(|error| {
             (PartState::Failed { is_unreadable: !matches!(error, TierError::Unavailable(_)) }, Vec::new())
         });
-        let (parts, used) = (&mut *self.parts.lock(), self.env.now());
+        let parts = &mut *self.parts.lock();
+        let used = self.env.now();
         let Some((held, streak)) = parts.by_id.get(&part).map(|part| (part.bytes, part.streak)) else { return };
         let head_bytes = if blocks.is_empty() { held } else { run.head_length as usize };
         parts.insert(part, CachedPart { state, bytes: head_bytes, used, is_spent: false, streak });
@@ -238,7 +243,8 @@ impl CacheVisit<'_> {
                 }
             }
             Some(part) => {
-                (part.used, *streak) = (self.now, part.streak.max(*streak));
+                part.used = self.now;
+                *streak = part.streak.max(*streak);
                 return Ok(part.state.clone());
             }
             None => {}
@@ -250,7 +256,8 @@ impl CacheVisit<'_> {
 
     /// Asks for the parts behind that of `offset`, as many as a reader with this streak will soon need.
     fn read_ahead(&mut self, offset: Offset, streak: u8) {
-        let (log, next_streak) = (self.reading.log, (streak + 1).min(STREAK_MAX));
+        let log = self.reading.log;
+        let next_streak = (streak + 1).min(STREAK_MAX);
         let mut left = 1 + (1usize << streak);
         for run in &log.runs[log.index_of(offset)..] {
             match self.parts.by_id.get(&(run.pack, run.position, None)).map(|part| part.state.clone()) {
@@ -275,7 +282,8 @@ impl CacheVisit<'_> {
     /// Starts to fetch a part, unless it is there or there is no room. Reading ahead gets half of the room.
     fn request(&mut self, run: &Run, block: Option<(Arc<RunHead>, usize)>, streak: u8, is_needed: bool) {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
-        let (bytes, bytes_max) = (length_of(run, block.as_ref()).max(PART_BYTES_MIN), self.cache.bytes_max);
+        let bytes = length_of(run, block.as_ref()).max(PART_BYTES_MIN);
+        let bytes_max = self.cache.bytes_max;
         let may_ask = !self.parts.by_id.contains_key(&id) && (is_needed || self.parts.wanted_bytes < bytes_max / 2);
         // A batch that is larger than the limit is read alone.
         let is_alone = bytes > bytes_max / 2 && self.parts.wanted_bytes == 0;
@@ -283,7 +291,10 @@ impl CacheVisit<'_> {
             return;
         }
         self.parts.insert(id, CachedPart { state: PartState::Loading, bytes, used: self.now, is_spent: false, streak });
-        let (cache, partition, run, wake) = (self.cache.clone(), self.reading.id, *run, self.reading.wake.clone());
+        let cache = self.cache.clone();
+        let partition = self.reading.id;
+        let run = *run;
+        let wake = self.reading.wake.clone();
         self.cache.env.spawn(async move {
             cache.load(partition, run, block).await;
             wake();

@@ -15,7 +15,8 @@ const FOLDER: &str = "foreign";
 impl Packs {
     /// Replaces the list of the history that began with `generation`.
     pub async fn put_foreign(&self, generation: i64, packs: impl Iterator<Item = PackId>) -> Result<(), TierError> {
-        let (name, text) = (name_of(generation), packs.map(|id| format!("{:032x}\n", { id.0 })).collect::<String>());
+        let name = name_of(generation);
+        let text = packs.map(|id| format!("{:032x}\n", { id.0 })).collect::<String>();
         self.bucket().put(&name, vec![text.into()]).await.map_err(|error| TierError::of(&name, error))
     }
 

@@ -74,7 +74,8 @@ impl IndexContents {
             out.u32(pack.bytes);
             out.optional(pack.garbage_since_ms, FieldWriter::i64);
         });
-        let (listed, blocks) = (Bytes::from(listed.into_bytes()), self.encode_blocks());
+        let listed = Bytes::from(listed.into_bytes());
+        let blocks = self.encode_blocks();
         let put_part = |out: &mut FieldWriter, part: &Bytes| {
             out.u32(part.len() as u32);
             out.u32(crc32c::crc32c(part));
@@ -87,7 +88,8 @@ impl IndexContents {
             put_part(out, block);
         });
         let head = Bytes::from(head.into_bytes());
-        let (head_length, head_checksum) = (head.len() as u32, crc32c::crc32c(&head));
+        let head_length = head.len() as u32;
+        let head_checksum = crc32c::crc32c(&head);
         let parts: Vec<Bytes> = [head, listed].into_iter().chain(blocks.into_iter().map(|(_, it)| it)).collect();
         let length = parts.iter().map(|part| part.len() as u32).sum();
         let run = Run { pack, length, head_length, head_checksum, to: 1, ..Run::default() };
@@ -103,7 +105,8 @@ impl IndexContents {
         for (_, block) in &head.blocks {
             for ((id, end, max_timestamp), runs) in decode_block(place, block, part(block))? {
                 let log = logs.entry(id).or_default();
-                (log.end, log.max_timestamp) = (end, max_timestamp);
+                log.end = end;
+                log.max_timestamp = max_timestamp;
                 log.runs.extend(runs.iter());
             }
         }
@@ -111,7 +114,9 @@ impl IndexContents {
     }
 
     fn encode_blocks(&self) -> Vec<(PieceKey, Bytes)> {
-        let (mut blocks, mut block, mut items) = (Vec::new(), FieldWriter::new(), 0);
+        let mut blocks = Vec::new();
+        let mut block = FieldWriter::new();
+        let mut items = 0;
         let mut pieces = self.logs.iter().flat_map(|(id, log)| pieces_of(*id, log)).peekable();
         while let Some((key, runs)) = pieces.next() {
             put_key(&mut block, &key);
@@ -134,7 +139,8 @@ impl IndexHead {
         }
         let mut next = place.head_length;
         let mut take_part = |fields: &mut FieldReader<'_>| {
-            let (start, end) = (next, next.checked_add(fields.u32()?).filter(|end| *end <= place.length));
+            let start = next;
+            let end = next.checked_add(fields.u32()?).filter(|end| *end <= place.length);
             next = end.ok_or(MalformedMetadata("an index section has an invalid length"))?;
             Ok((start..next, fields.u32()?))
         };
@@ -150,7 +156,10 @@ pub(crate) fn decode_packs(
     stored: &[u8],
 ) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
     let packs = checked(place, *checksum, stored)?.list(33, |fields| {
-        let (id, job, topics, bytes) = (fields.uuid()?, fields.u32()?, fields.u64()?, fields.u32()?);
+        let id = fields.uuid()?;
+        let job = fields.u32()?;
+        let topics = fields.u64()?;
+        let bytes = fields.u32()?;
         Ok((id, IndexedPack { order: job, topics, bytes, garbage_since_ms: fields.optional(FieldReader::i64)? }))
     })?;
     Ok(packs.into_iter().collect())
@@ -161,7 +170,8 @@ pub(crate) fn decode_block(
     (_, checksum): &IndexPart,
     stored: &[u8],
 ) -> Result<Vec<IndexPiece>, TierError> {
-    let (mut fields, mut pieces) = (checked(place, *checksum, stored)?, Vec::new());
+    let mut fields = checked(place, *checksum, stored)?;
+    let mut pieces = Vec::new();
     while !fields.is_empty() {
         pieces.push((take_key(&mut fields)?, Arc::new(fields.list(RUN_BYTES, Run::decode)?)));
     }
@@ -185,7 +195,8 @@ fn checked<'a>(place: &Run, checksum: u32, stored: &'a [u8]) -> Result<FieldRead
 /// The last piece has the end and the timestamp of the entry.
 fn pieces_of(id: TopicIdPartition, log: &IndexedLog) -> Vec<(PieceKey, &[Run])> {
     let (whole, last) = log.runs.split_at(log.runs.len().saturating_sub(1) / BLOCK_ITEMS * BLOCK_ITEMS);
-    let (mut pieces, mut max_timestamp) = (Vec::new(), WallMillis::MIN);
+    let mut pieces = Vec::new();
+    let mut max_timestamp = WallMillis::MIN;
     for runs in whole.chunks(BLOCK_ITEMS) {
         max_timestamp = runs.iter().map(|run| run.max_timestamp).fold(max_timestamp, WallMillis::max);
         pieces.push(((id, runs[BLOCK_ITEMS - 1].to, max_timestamp), runs));

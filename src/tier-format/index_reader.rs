@@ -121,7 +121,8 @@ impl IndexReader {
         query: RunQuery,
         (wake, takes_errors): (&Wake, bool),
     ) -> Result<Arc<Vec<Run>>, TierRead> {
-        let (cache, now) = (&mut *self.cache.lock(), self.env.now());
+        let cache = &mut *self.cache.lock();
+        let now = self.env.now();
         let wanted = match cache.search(indexes, query).map(|found| checked(indexes, query, found)) {
             Ok(Ok(Some((_, runs)))) => return Ok(runs),
             Ok(failed) => {
@@ -147,7 +148,8 @@ impl IndexReader {
     }
 
     async fn load_for_fetches(self: Arc<Self>, wanted: WantedPart, meters: Arc<TierMeters>) {
-        let (id, failure) = (id_of(&wanted), self.load(wanted).await.err());
+        let id = id_of(&wanted);
+        let failure = self.load(wanted).await.err();
         meters.note(TierWork::Fetch, self.env.wall_ms(), failure.as_ref().map(TierError::to_string));
         let waiting = {
             let mut cache = self.cache.lock();
@@ -159,7 +161,8 @@ impl IndexReader {
     }
 
     async fn load(&self, wanted: WantedPart) -> Result<(), TierError> {
-        let (place, range) = (&wanted.0, wanted.1.as_ref().map_or(0..wanted.0.head_length, |(range, _)| range.clone()));
+        let place = &wanted.0;
+        let range = wanted.1.as_ref().map_or(0..wanted.0.head_length, |(range, _)| range.clone());
         let stored = self.read(place, &range).await?;
         let part = match &wanted.1 {
             Some(block) => CachedIndexPart::Block(index::decode_block(place, block, &stored)?.into()),
@@ -180,7 +183,8 @@ impl IndexCache {
     fn search(&mut self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, WantedPart> {
         let Some(span) = indexes.span(query.id) else { return Ok(None) };
         let newest = indexes.summaries().next_back().map_or(0, |(number, _)| number);
-        let (mut numbers, mut found) = (span.first.index..newest.saturating_add(1), None);
+        let mut numbers = span.first.index..newest.saturating_add(1);
+        let mut found = None;
         while !numbers.is_empty() {
             let middle = numbers.start + (numbers.end - numbers.start - 1) / 2;
             let Some((number, summary)) = indexes.summaries_from(middle).next().filter(|it| it.0 < numbers.end) else {
@@ -190,7 +194,8 @@ impl IndexCache {
             match self.probe(summary.place, query)? {
                 Some(runs) => {
                     let has_offset = runs.first().is_some_and(|first| first.from <= query.offset);
-                    (numbers.end, found) = (if has_offset { 0 } else { middle }, Some((number, runs)));
+                    numbers.end = if has_offset { 0 } else { middle };
+                    found = Some((number, runs));
                 }
                 None => numbers.start = number + 1,
             }

@@ -132,6 +132,7 @@ impl TierMeters {
 
     pub fn note_restore_point(&self, at_ms: WallMillis) {
         let mut readings = self.0.lock();
-        (readings.restore_point_ms, readings.written_ms) = (Some(at_ms), Some(at_ms));
+        readings.restore_point_ms = Some(at_ms);
+        readings.written_ms = Some(at_ms);
     }
 }

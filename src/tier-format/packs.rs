@@ -128,7 +128,9 @@ impl Packs {
         head: &Arc<RunHead>,
         index: usize,
     ) -> Result<Vec<Bytes>, TierError> {
-        let (opener, head, block) = (self.opener(id, run).await?, head.clone(), head.blocks[index]);
+        let opener = self.opener(id, run).await?;
+        let block = head.blocks[index];
+        let head = head.clone();
         let stored = self.part(run, block.position, block.length).await?;
         self.env.blocking(move || opener.block(&head, index, stored)).await
     }

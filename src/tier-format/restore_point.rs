@@ -63,7 +63,10 @@ impl Packs {
         let name = name.to_string();
         let bytes = read_confirmed(&name, || self.bucket().get_range(&name, 0..HEAD_BYTES)).await?;
         let mut fields = FieldReader::new(&bytes);
-        let (magic, written_ms, wrapped_bytes, root) = (fields.u32()?, fields.i64()?, fields.u32()?, fields.u64()?);
+        let magic = fields.u32()?;
+        let written_ms = fields.i64()?;
+        let wrapped_bytes = fields.u32()?;
+        let root = fields.u64()?;
         match magic == MAGIC {
             true => Ok(RestorePointHead { written_ms, root: (wrapped_bytes > 0).then_some(root) }),
             false => Err(TierError::Unreadable(format!("{name} is damaged or was written by a newer version"))),
@@ -72,7 +75,8 @@ impl Packs {
 
     /// Reads, checks and opens a restore point.
     pub async fn read_restore_point(&self, name: RestorePointName) -> Result<RestorePoint, TierError> {
-        let (packs, bytes) = (self.clone(), self.get_restore_point(name).await?);
+        let packs = self.clone();
+        let bytes = self.get_restore_point(name).await?;
         self.env().aside(async move { packs.decode_restore_point(&bytes).await }).await
     }
 
@@ -86,7 +90,8 @@ impl Packs {
 
     /// The bytes of a restore point, which may be stored under any name. Blocking.
     pub fn encode_restore_point(&self, point: &RestorePoint) -> Bytes {
-        let (mut out, snapshot) = (FieldWriter::new(), point.image.encode_snapshot());
+        let mut out = FieldWriter::new();
+        let snapshot = point.image.encode_snapshot();
         out.u32(MAGIC);
         out.i64(point.written_ms);
         match self.keys().root() {
@@ -115,7 +120,9 @@ impl Packs {
         if fields.u32()? != MAGIC {
             return Err(unreadable(&"it was written by a newer version"));
         }
-        let (written_ms, wrapped, stored) = (fields.i64()?, fields.bytes()?, fields.rest());
+        let written_ms = fields.i64()?;
+        let wrapped = fields.bytes()?;
+        let stored = fields.rest();
         let image = if wrapped.is_empty() {
             ClusterImage::decode_snapshot(stored)
         } else {

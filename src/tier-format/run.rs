@@ -163,7 +163,8 @@ impl RunWriter {
             if self.run.bytes == 0 || self.since_ms < 0 {
                 self.since_ms = self.since_ms.max(header.max_timestamp);
             }
-            (self.run.to, self.run.epoch) = (header.next_offset(), header.leader_epoch);
+            self.run.to = header.next_offset();
+            self.run.epoch = header.leader_epoch;
             self.run.bytes += batch.len() as u32;
             self.open_max_timestamp = self.open_max_timestamp.max(header.max_timestamp);
             self.open_bytes += batch.len();
@@ -184,17 +185,20 @@ impl RunWriter {
             return;
         }
         let stored = self.store(self.blocks.len() as u32, self.open.concat());
-        let (length, checksum) = (stored.len() as u32, checksum::of(&stored));
+        let length = stored.len() as u32;
+        let checksum = checksum::of(&stored);
         let block = RunBlock { to: self.run.to, max_timestamp: self.open_max_timestamp, position: 0, length, checksum };
         self.blocks.push((block, stored));
-        (self.open_bytes, self.open_max_timestamp) = (0, -1);
+        self.open_bytes = 0;
+        self.open_max_timestamp = -1;
         self.open.clear();
     }
 
     fn close_run(&mut self) {
         self.close_block();
         let Some(max_timestamp) = self.blocks.iter().map(|(block, _)| block.max_timestamp).max() else { return };
-        let (from, to) = (self.run.from, self.run.to);
+        let from = self.run.from;
+        let to = self.run.to;
         let mut out = FieldWriter::new();
         out.u8(HEAD_VERSION);
         out.list(self.blocks.iter(), |out, (block, _)| {
@@ -209,7 +213,8 @@ impl RunWriter {
         });
         let head = self.store(HEAD, out.into_bytes());
         let mut run = std::mem::replace(&mut self.run, empty_run(&self.plan, to));
-        (run.head_length, run.head_checksum) = (head.len() as u32, checksum::of(&head));
+        run.head_length = head.len() as u32;
+        run.head_checksum = checksum::of(&head);
         run.max_timestamp = if max_timestamp < 0 { self.plan.now_ms } else { max_timestamp };
         let parts: Vec<Bytes> = [head].into_iter().chain(self.blocks.drain(..).map(|(_, stored)| stored)).collect();
         run.length = parts.iter().map(|part| part.len() as u32).sum();
@@ -255,7 +260,10 @@ impl RunOpener {
         }
         let mut next = self.run.head_length;
         let mut blocks = fields.list(24, |fields| {
-            let (to, max_timestamp, length, checksum) = (fields.i64()?, fields.i64()?, fields.u32()?, fields.u32()?);
+            let to = fields.i64()?;
+            let max_timestamp = fields.i64()?;
+            let length = fields.u32()?;
+            let checksum = fields.u32()?;
             let position = next;
             next = next.checked_add(length).ok_or(MalformedMetadata("a block has an invalid length"))?;
             Ok(RunBlock { to, max_timestamp, position, length, checksum })

@@ -20,7 +20,8 @@ const NAME: &str = "packs/00000000000000000000000000000009";
 const ABORTED: AbortedRange = AbortedRange { first_offset: 1, last_offset: 2, producer_id: 5 };
 
 fn packs() -> Packs {
-    let (env, root) = (Env::real(), RootKeys::from_lines(&"0123456789abcdef".repeat(4)).unwrap());
+    let env = Env::real();
+    let root = RootKeys::from_lines(&"0123456789abcdef".repeat(4)).unwrap();
     Packs::new(&env, Bucket::on(&env, Arc::new(InMemory::new()), "memory"), Some(root))
 }
 
@@ -92,11 +93,13 @@ async fn the_bytes_of_a_pack_stay_and_every_changed_one_is_refused() {
 
 #[tokio::test]
 async fn a_reader_gets_every_batch_once_with_one_request_for_each_part() {
-    let (packs, value) = (packs(), vec![7; BLOCK_BYTES / 3]);
+    let packs = packs();
+    let value = vec![7; BLOCK_BYTES / 3];
     let batches: Vec<Bytes> = (0..21).map(|offset| batch(offset, (offset / 10) as i32, &value)).collect();
     let runs = Arc::new(upload(&packs, &batches, None).await);
     let log = RemoteLog { start: 0, end: 21, bytes: 0, opened_ms: 0, runs };
-    let (tier, news) = (Tier::new(&Env::real(), packs.clone(), 6 * BLOCK_BYTES), Arc::new(Notify::new()));
+    let tier = Tier::new(&Env::real(), packs.clone(), 6 * BLOCK_BYTES);
+    let news = Arc::new(Notify::new());
     let read = async |from| loop {
         let told = news.clone();
         let wake: Wake = Arc::new(move || told.notify_one());
@@ -168,7 +171,8 @@ async fn indexed_image(packs: &Packs) -> ClusterImage {
         let log = IndexedLog { end: span.to, max_timestamp: span.max_timestamp, runs };
         let neighbour = (TopicIdPartition { partition: 2, ..ID }, log.clone());
         let contents = IndexContents { logs: [(ID, log), neighbour].into(), ..IndexContents::default() };
-        let (id, state) = (KafkaUuid(100 + number as u128), PackState::Committed);
+        let id = KafkaUuid(100 + number as u128);
+        let state = PackState::Committed;
         let mut pack = PackWriter::new(id);
         let place = pack.add(vec![contents.encode(id)])[0];
         packs.put(pack).await.unwrap();
@@ -184,7 +188,8 @@ async fn indexed_image(packs: &Packs) -> ClusterImage {
 #[tokio::test]
 async fn indexes_give_the_run_of_an_offset_and_the_first_run_with_a_timestamp() {
     let packs = packs();
-    let (image, reader) = (indexed_image(&packs).await, IndexReader::new(packs.env(), packs.clone()));
+    let image = indexed_image(&packs).await;
+    let reader = IndexReader::new(packs.env(), packs.clone());
     let indexes = ottla_image::tier::indexes_of(&image.tier);
     for offset in (0..90_000).step_by(997).chain([29_999, 30_000, 89_999]) {
         let (number, runs) = reader.locate(indexes, RunQuery::at(ID, offset)).await.unwrap().unwrap();

@@ -46,7 +46,8 @@ impl Tier {
 
     /// The same for an offset in the log's span, whose runs `indexes` lists.
     pub fn read_indexed(&self, indexes: &TierIndexes, reading: &TierReading<'_>) -> TierRead {
-        let (query, waiting) = (RunQuery::at(reading.id, reading.from), (&reading.wake, reading.bytes_max > 0));
+        let query = RunQuery::at(reading.id, reading.from);
+        let waiting = (&reading.wake, reading.bytes_max > 0);
         match self.indexes.locate_now((indexes, &self.meters), query, waiting) {
             Ok(runs) => {
                 let log = &RemoteLog { runs, ..reading.log.clone() };

@@ -126,7 +126,8 @@ impl StoreParts<'_> {
         let builder = GoogleCloudStorageBuilder::new().with_bucket_name(&self.place.bucket).with_retry(no_retries());
         let credentials: SharedCredentials<GcpCredential> =
             if let CredentialSource::Instance(address) = &self.place.source {
-                let (env, connections) = (self.env.clone(), self.connections.clone());
+                let env = self.env.clone();
+                let connections = self.connections.clone();
                 Arc::new(GoogleInstance { env, connections, address: address.clone(), token: Mutex::default() })
             } else {
                 let builder = builder.clone().with_http_connector(self.connections.clone());
@@ -180,7 +181,9 @@ impl StoreParts<'_> {
         match &self.place.source {
             CredentialSource::Keys(keys) => from_keys(keys).map_err(|why| format!("ottla.tier.credentials: {why}")),
             CredentialSource::File(path) => {
-                let (env, cloud, path) = (self.env.clone(), self.place.cloud, path.clone());
+                let env = self.env.clone();
+                let cloud = self.place.cloud;
+                let path = path.clone();
                 Ok(Arc::new(KeysInFile { env, cloud, path, from_keys, last: Mutex::default() }))
             }
             _ => {
@@ -200,7 +203,8 @@ impl HttpConnector for Md5Uploads {
 impl HttpService for Md5Uploads {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if request.method() == Method::PUT {
-            let (mut body, mut digest) = (request.body().clone(), Md5::new());
+            let mut body = request.body().clone();
+            let mut digest = Md5::new();
             while let Some(frame) = body.frame().await {
                 digest.update(frame?.into_data().unwrap_or_default());
             }

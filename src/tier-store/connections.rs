@@ -71,7 +71,8 @@ impl StoreConnections {
 
     async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, String> {
         let (scheme, host) = request.uri().scheme().zip(request.uri().authority()).ok_or("the URL has no host")?;
-        let (origin, host) = (format!("{scheme}://{host}"), HeaderValue::from_str(host.as_str()).map_err(words)?);
+        let origin = format!("{scheme}://{host}");
+        let host = HeaderValue::from_str(host.as_str()).map_err(words)?;
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = path.map_or_else(Uri::default, Uri::from);
         request.headers_mut().entry(HOST).or_insert(host);
@@ -107,7 +108,8 @@ impl StoreConnections {
     }
 
     fn take(&self, origin: &str) -> Option<StoreConnection> {
-        let (now, mut kept) = (self.env.now(), self.kept.lock());
+        let now = self.env.now();
+        let mut kept = self.kept.lock();
         kept.retain(|(_, used)| now < *used + IDLE_MAX);
         let newest = kept.iter().rposition(|(connection, _)| connection.origin == origin)?;
         Some(kept.remove(newest).0)

@@ -47,7 +47,8 @@ impl FolderShelf {
         &self,
         work: impl FnOnce(&Path) -> Result<T, BucketError> + Send + 'static,
     ) -> Result<T, BucketError> {
-        let (root, permit) = (Arc::clone(&self.root), Arc::clone(&self.threads).acquire_owned().await);
+        let root = Arc::clone(&self.root);
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
         let checked_work = move || {
             let _permit = permit;
             check_root(&root)?;
@@ -65,7 +66,8 @@ impl Shelf for FolderShelf {
         let path = path.to_owned();
         self.run(move |root| {
             make_folders(root, &partial).and_then(|()| make_folders(root, &path)).map_err(failed)?;
-            let (partial, file) = (root.join(partial), root.join(path));
+            let partial = root.join(partial);
+            let file = root.join(path);
             let name = || if must_be_new { fs::hard_link(&partial, &file) } else { fs::rename(&partial, &file) };
             let named = write_synced(&partial, &parts).and_then(|()| name());
             // A later deletion removes what stays.
@@ -95,7 +97,8 @@ impl Shelf for FolderShelf {
     }
 
     async fn delete(&self, path: &str) -> Result<(), BucketError> {
-        let (path, now_s) = (path.to_owned(), self.env.wall_ms() / 1000);
+        let path = path.to_owned();
+        let now_s = self.env.wall_ms() / 1000;
         let delete = move |root: &Path| {
             // What a crash has left of this object holds the same records.
             for (name, found) in entries(&root.join(PARTIAL))? {
@@ -111,7 +114,8 @@ impl Shelf for FolderShelf {
     async fn list(&self, folder: &str, _: Option<&str>, visit: &mut ObjectVisitor<'_>) -> Result<(), BucketError> {
         let folder = folder.to_owned();
         let listing = self.run(move |root| {
-            let (mut objects, mut open) = (Vec::new(), vec![String::new()]);
+            let mut objects = Vec::new();
+            let mut open = vec![String::new()];
             while let Some(below) = open.pop() {
                 for (name, found) in entries(&root.join(&folder).join(&below)).map_err(failed)? {
                     if found.is_dir() {

@@ -61,8 +61,8 @@ pub fn with_iam_login(
     if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
         return Err(format!("{PREFIX}.region and AWS_REGION must each be a region name, such as us-east-1"));
     }
-    let (env, is_only_for_msk) =
-        (connector.env().clone(), are_foreign && name != "keys" && mechanism == IamMechanism::Bearer);
+    let env = connector.env().clone();
+    let is_only_for_msk = are_foreign && name != "keys" && mechanism == IamMechanism::Bearer;
     let credentials =
         aws_credentials(&env, source, regions.iter().flatten().next().map_or("us-east-1", String::as_str))?;
     Ok(with_signer(connector, Arc::new(IamSigner { env, mechanism, credentials, regions, is_only_for_msk })))

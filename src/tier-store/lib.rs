@@ -176,7 +176,9 @@ impl Bucket {
 
     /// Shows every object below `folder`, in any order. After a failed page, the listing continues where it was.
     pub async fn visit(&self, folder: &str, visit: &mut (dyn FnMut(StoredObject) + Send)) -> Result<(), BucketError> {
-        let (path, mut last, mut failures) = (self.below(folder).own_path()?, None::<String>, 0);
+        let path = self.below(folder).own_path()?;
+        let mut last = None::<String>;
+        let mut failures = 0;
         loop {
             self.shared.list.fetch_add(1, Ordering::Relaxed);
             let after = last.clone();
@@ -217,7 +219,8 @@ impl Bucket {
     }
 
     fn of(env: &Env, shelf: Box<dyn Shelf>, place: &str) -> Bucket {
-        let (env, place) = (env.clone(), place.trim_end_matches('/').to_owned());
+        let env = env.clone();
+        let place = place.trim_end_matches('/').to_owned();
         let [put, get, delete, list, failed] = Default::default();
         let shared = Arc::new(SharedBucket { env, shelf, place, put, get, delete, list, failed });
         Bucket { shared, prefix: "".into(), is_read_only: false, is_patient: false }

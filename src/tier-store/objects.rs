@@ -36,7 +36,8 @@ pub(crate) struct ObjectShelf {
 #[async_trait]
 impl Shelf for ObjectShelf {
     async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
-        let (store, path) = (Arc::clone(&self.store), Path::parse(path).map_err(failed)?);
+        let store = Arc::clone(&self.store);
+        let path = Path::parse(path).map_err(failed)?;
         let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
         let mode = if must_be_new { PutMode::Create } else { PutMode::Overwrite };
         // The checksum of a pack takes a tenth of a second, for which producers must not wait.
@@ -58,8 +59,8 @@ impl Shelf for ObjectShelf {
         let range = part_of(answer.meta.size, range)?;
         let length = (range.end - range.start) as usize;
         let body = async {
-            let (mut pieces, mut bytes) =
-                (answer.into_stream(), BytesMut::with_capacity(length.min(RESERVED_BYTES_MAX)));
+            let mut pieces = answer.into_stream();
+            let mut bytes = BytesMut::with_capacity(length.min(RESERVED_BYTES_MAX));
             while bytes.len() <= length
                 && let Some(piece) = pieces.try_next().await.map_err(|error| explained(&error))?
             {

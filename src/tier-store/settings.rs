@@ -106,7 +106,9 @@ impl BucketPlace {
             return Err("ottla.tier.azure.account must be the name of the container's storage account".into());
         }
         let endpoint = address("ottla.tier.endpoint", &settings.ottla_tier_endpoint)?;
-        let (bucket, prefix, source) = (bucket.into(), prefix.into(), CredentialSource::of(config, cloud)?);
+        let bucket = bucket.into();
+        let prefix = prefix.into();
+        let source = CredentialSource::of(config, cloud)?;
         Ok(Some(BucketPlace::Cloud(Box::new(CloudPlace { cloud, bucket, prefix, endpoint, source }))))
     }
 }
@@ -190,7 +192,8 @@ impl WrittenKeys {
         if cloud == Cloud::Google {
             return Ok(WrittenKeys { secret: Some(text.to_owned()), ..WrittenKeys::default() });
         }
-        let (mut counts, mut pairs) = (true, Vec::new());
+        let mut counts = true;
+        let mut pairs = Vec::new();
         for line in text.split(['\n', '\r']) {
             // No key has a blank in it, so this begins a comment.
             let end = [" #", "\t#", " ;", "\t;"].into_iter().filter_map(|mark| line.find(mark)).min();

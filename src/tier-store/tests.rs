@@ -66,7 +66,8 @@ async fn every_shelf_keeps_the_same_promises() {
 #[tokio::test]
 async fn a_folder_that_is_not_mounted_is_neither_empty_nor_made() {
     let mount = tempfile::tempdir().unwrap();
-    let (root, words) = (mount.path().join("tier"), "mount or create it");
+    let root = mount.path().join("tier");
+    let words = "mount or create it";
     let bucket = in_folder(&root);
     assert_fails(bucket.put("a/b", vec![]).await, words);
     assert_fails(bucket.get("a/b").await, words);
@@ -80,7 +81,8 @@ async fn a_folder_that_is_not_mounted_is_neither_empty_nor_made() {
 #[tokio::test]
 async fn what_a_crash_has_left_of_an_object_goes_with_it() {
     let root = tempfile::tempdir().unwrap();
-    let (bucket, partial) = (in_folder(root.path()), root.path().join(".partial"));
+    let bucket = in_folder(root.path());
+    let partial = root.path().join(".partial");
     bucket.put("packs/1", vec![]).await.unwrap();
     for name in ["packs#1#00", "packs#12#00", "old#00"] {
         fs::write(partial.join(name), "records").unwrap();

@@ -63,12 +63,14 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     let newer = newer_image(parts, scope, newest).await?;
     let extends = scope.extends();
     if let Some(newer) = &newer {
-        let (own, config) = (parts.metadata.image(), parts.config.load_full());
+        let own = parts.metadata.image();
+        let config = parts.config.load_full();
         let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
         let jobs = with_archived(&newer.orders, &archived);
         submit(parts, catalog::records((&own, newer), &jobs, &config, extends, parts.partitions.node())).await?;
     }
-    let (own, mut stored) = (parts.metadata.image(), BTreeMap::new());
+    let own = parts.metadata.image();
+    let mut stored = BTreeMap::new();
     parts.scanned_packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
     let indexed = indexed_packs(parts, newer.as_ref().unwrap_or(&own), scope).await?;
     let local = |id: TopicIdPartition| {
@@ -104,8 +106,8 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     }
     let missing = wanted.complete(&sources, &found);
     log_losses(&sources, &wanted, &missing);
-    let (groups, job) =
-        (wanted.records(&sources, &found), found.newest_job.max(newer.as_ref().map_or(0, |it| it.orders.latest())));
+    let groups = wanted.records(&sources, &found);
+    let job = found.newest_job.max(newer.as_ref().map_or(0, |it| it.orders.latest()));
     let notes = [
         Some((TierNote::MissingRanges, missing.len() as i64)),
         Some((TierNote::AdoptedOrder, i64::from(job).max(TierNote::AdoptedOrder.get(&own).unwrap_or(0)))),
@@ -129,7 +131,8 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
         format!("{}-{}", topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.to_string()), id.partition)
     };
     for (id, range) in missing.iter().take(NAMED_MAX) {
-        let (partition, offsets) = (name(id), format!("{range:?}"));
+        let partition = name(id);
+        let offsets = format!("{range:?}");
         tracing::error!(
             partition,
             offsets,
@@ -139,7 +142,8 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
     let logs = sources.own.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered);
     let deleted = logs.filter_map(|((_, id), log)| Some((id, log.start..wanted.start_of(id)?)));
     for (id, range) in deleted.filter(|(_, range)| !range.is_empty() && sources.scope.extends()).take(NAMED_MAX) {
-        let (partition, offsets) = (name(&id), format!("{range:?}"));
+        let partition = name(&id);
+        let offsets = format!("{range:?}");
         tracing::warn!(
             partition,
             offsets,
@@ -207,7 +211,8 @@ async fn indexed_packs(
 
 /// The runs in these packs, each of which has so many bytes. A damaged one has none.
 async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<FoundRuns, TierError> {
-    let (count, mut found) = (packs.len(), FoundRuns::default());
+    let count = packs.len();
+    let mut found = FoundRuns::default();
     let scanned = parts.scanned_packs();
     let mut tables =
         stream::iter(packs).map(|(id, bytes)| scanned.table(id, bytes)).buffered(TABLES_AT_ONCE).enumerate();
@@ -225,7 +230,9 @@ async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<Fou
 
 /// Has the controller apply groups of records. Each is applied whole.
 async fn submit(parts: &TierParts, groups: Vec<Vec<ClusterRecord>>) -> Result<(), TierError> {
-    let (mut groups, mut count, mut body) = (groups.into_iter().peekable(), 0, Vec::new());
+    let mut groups = groups.into_iter().peekable();
+    let mut count = 0;
+    let mut body = Vec::new();
     while let Some(group) = groups.next() {
         let mut out = FieldWriter::new();
         group.iter().for_each(|record| record.encode(&mut out));

@@ -62,13 +62,15 @@ impl Auditor {
     }
 
     async fn audit(&mut self, parts: &TierParts, generation: i64) -> Result<(), TierError> {
-        let (now, interval) = (parts.env.now(), parts.restore_point_interval());
+        let now = parts.env.now();
+        let interval = parts.restore_point_interval();
         let wait = |has_failed: bool| if has_failed { interval } else { POINTS_PER_AUDIT * interval };
         if self.keys.as_ref().is_none_or(|(then, outcome)| now >= *then + wait(outcome.is_err() || has_old_root(parts)))
         {
             self.keys = Some((now, audit_keys(parts, false).await));
         }
-        let (image, cleared) = (parts.metadata.image(), parts.findings.lock().cleared.clone());
+        let image = parts.metadata.image();
+        let cleared = parts.findings.lock().cleared.clone();
         let ready: Vec<_> =
             image.orders.open_in_tier().filter_map(|it| Some((it, cleared.get(&it.order.id)?))).collect();
         let search = PackSearch::for_jobs(&image, ready.iter().map(|(state, _)| &state.order));
@@ -95,9 +97,11 @@ impl Auditor {
 
 impl BucketListing {
     async fn make(parts: &TierParts, generation: i64) -> Result<BucketListing, TierError> {
-        let (began, before) = (parts.env.now(), parts.metadata.image());
+        let began = parts.env.now();
+        let before = parts.metadata.image();
         let live = live_packs(parts, &before).await?;
-        let (mut is_seen, mut unknown) = (vec![false; live.len()], Vec::new());
+        let mut is_seen = vec![false; live.len()];
+        let mut unknown = Vec::new();
         let mut note = |id: PackId, bytes| match live.binary_search(&short(id)) {
             Ok(at) => is_seen[at] = true,
             Err(_) => unknown
@@ -124,7 +128,8 @@ impl BucketListing {
             parts.packs().put_foreign(history, unknown.iter().map(|(id, ..)| *id)).await?;
         }
         if let Some((id, ..)) = unknown.first() {
-            let (objects, example) = (unknown.len(), format!("{:032x}", { id.0 }));
+            let objects = unknown.len();
+            let example = format!("{:032x}", { id.0 });
             tracing::warn!(
                 objects,
                 example,
@@ -157,7 +162,8 @@ impl BucketListing {
         state: &JobState,
     ) -> Result<(), TierError> {
         let Some(search) = PackSearch::for_jobs(image, [&state.order].into_iter()) else { return Ok(()) };
-        let (job, mut holding) = (state.order.id, Vec::new());
+        let job = state.order.id;
+        let mut holding = Vec::new();
         for (id, bytes, searched) in self.unknown.iter_mut().filter(|(.., searched)| *searched != job) {
             let found = async { search.search(parts, parts.packs().table(*id, *bytes).await?, 0).await };
             match found.await {
@@ -188,7 +194,8 @@ fn has_old_root(parts: &TierParts) -> bool {
 }
 
 async fn report(parts: &TierParts, state: &JobState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
-    let (job, keys) = (state.order.id, parts.packs().keys());
+    let job = state.order.id;
+    let keys = parts.packs().keys();
     if state.order.kind == JobKind::RotateRoot && keys.root().is_some() {
         // A broker that lacks the new root key could not read keys that it wraps.
         if !awaited_by(state, &parts.metadata.image()).0.is_empty() {

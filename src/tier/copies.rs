@@ -88,7 +88,8 @@ mod tests {
     /// For a log of 100 bytes and epoch 1, stable in 5..20, that ends at 30 and keeps tombstones for a second.
     fn check(copy: Option<RemoteLog>, draft: Option<RemoteLog>, now_ms: WallMillis, expected: &[TierCopyStep]) {
         let stable = UploadRange { leader_epoch: 1, from: 5, to: 20, bytes: 100 };
-        let (copy, draft) = (copy.as_ref(), draft.as_ref());
+        let copy = copy.as_ref();
+        let draft = draft.as_ref();
         let log = CopiedLog { stable, log_end: 30, epoch_at: &|_| 1, tombstone_ms: 1000, copy, draft };
         assert_eq!(log.next_steps(now_ms), expected);
     }

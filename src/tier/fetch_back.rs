@@ -41,7 +41,9 @@ async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
 
 /// Fetches the part of a run before `local_start`; false if the partition does not take it now.
 async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: Offset) -> Result<bool, TierError> {
-    let (id, packs, image) = (partition.id(), parts.packs(), parts.metadata.image());
+    let id = partition.id();
+    let packs = parts.packs();
+    let image = parts.metadata.image();
     let indexed = parts.tier.indexes().locate(indexes_of(&image.tier), RunQuery::at(id, local_start - 1)).await?;
     let runs = indexed.map(|(_, runs)| runs).or_else(|| Some(image.tier.tiered(id)?.runs.clone())).unwrap_or_default();
     let Some(run) = runs.iter().find(|run| (run.from..run.to).contains(&(local_start - 1))) else { return Ok(false) };
@@ -50,13 +52,15 @@ async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: O
     let from_of = |index: usize| index.checked_sub(1).map_or(run.from, |before| head.blocks[before].to).max(start);
     let wanted = (0..head.blocks.len()).rev().filter(|index| from_of(*index) < local_start.min(head.blocks[*index].to));
     let reads: Vec<_> = wanted.map(|index| read_block(parts, id, run, &head, index)).collect();
-    let (mut blocks, mut to) = (stream::iter(reads).buffered(BLOCKS_AT_ONCE), local_start);
+    let mut blocks = stream::iter(reads).buffered(BLOCKS_AT_ONCE);
+    let mut to = local_start;
     while let Some(block) = blocks.next().await {
         let (index, mut batches) = block?;
         let from = from_of(index);
         batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.next_offset() > from && it.base_offset < to));
         // The run is as old as this image. With a newer job, the partition refuses the block.
-        let (jobs, erasures) = (&image.orders, erasures_in_tier(&image.orders, id, run.order));
+        let jobs = &image.orders;
+        let erasures = erasures_in_tier(&image.orders, id, run.order);
         let filtered = parts.env.blocking(move || erasures.filter_all(&mut batches).map(|_| batches)).await;
         let batches = filtered.map_err(|error| TierError::Unreadable(error.to_string()))?;
         if partition.prepend((run, &head), (from, to), batches, jobs.latest()).await.is_err() {

@@ -45,7 +45,8 @@ pub struct EditedIndex {
 impl<'a> IndexEdit<'a> {
     /// Begins with the `contents` of the index `number`, without the runs that have been deleted since.
     pub fn new(manifest: &'a TierManifest, number: u32, mut contents: IndexContents) -> IndexEdit<'a> {
-        let (indexes, logs) = (indexes_of(manifest), std::mem::take(&mut contents.logs));
+        let indexes = indexes_of(manifest);
+        let logs = std::mem::take(&mut contents.logs);
         let before = indexes.summary(number).copied();
         contents.packs.values_mut().for_each(|pack| pack.order = pack.order.max(before.map_or(0, |it| it.order)));
         let commit = IndexCommit { number, before, ..IndexCommit::default() };
@@ -70,19 +71,23 @@ impl<'a> IndexEdit<'a> {
     pub fn add(&mut self, addition: IndexAddition, garbage: &BTreeMap<PackId, WallMillis>) {
         for (id, span) in indexes_of(self.manifest).spans() {
             let log = self.contents.logs.entry(id).or_default();
-            (log.end, log.max_timestamp) = (span.to, span.max_timestamp);
+            log.end = span.to;
+            log.max_timestamp = span.max_timestamp;
         }
         for (id, runs) in addition.runs {
             let mut added = IndexedSpan::before(self.commit.number, &runs[0]);
             runs.iter().for_each(|run| added.push(run));
             let log = self.contents.logs.entry(id).or_default();
-            (log.end, log.max_timestamp) = (added.to, log.max_timestamp.max(added.max_timestamp));
+            log.end = added.to;
+            log.max_timestamp = log.max_timestamp.max(added.max_timestamp);
             log.runs.extend(runs);
             self.change_of(id).added = Some(added);
         }
         for (id, pack) in addition.packs.into_iter().filter_map(|id| Some((id, self.manifest.pack(id)?))) {
-            let (job, topics, bytes, garbage_since_ms) =
-                (pack.order, pack.topics, pack.bytes, garbage.get(&id).copied());
+            let job = pack.order;
+            let topics = pack.topics;
+            let bytes = pack.bytes;
+            let garbage_since_ms = garbage.get(&id).copied();
             self.contents.packs.insert(id, IndexedPack { order: job, topics, bytes, garbage_since_ms });
             self.commit.taken.push(id);
         }
@@ -91,7 +96,8 @@ impl<'a> IndexEdit<'a> {
 
     /// Notes since when each pack has had dead bytes. Returns the live bytes of each that has any.
     pub fn note_garbage(&mut self, now_ms: WallMillis) -> BTreeMap<PackId, u32> {
-        let (mut live, mut trimmed) = (BTreeMap::<PackId, u32>::new(), BTreeSet::new());
+        let mut live = BTreeMap::<PackId, u32>::new();
+        let mut trimmed = BTreeSet::new();
         for (id, log) in &self.contents.logs {
             let start = self.manifest.tiered(*id).map_or(0, |log| log.start);
             trimmed.extend(log.runs.iter().take_while(|run| run.from < start).map(|run| run.pack));
@@ -100,7 +106,8 @@ impl<'a> IndexEdit<'a> {
         for (id, pack) in &mut self.contents.packs {
             let has_garbage = trimmed.contains(id) || live.get(id).is_none_or(|bytes| *bytes < pack.bytes);
             if has_garbage && pack.garbage_since_ms.is_none_or(|since_ms| since_ms > now_ms) {
-                (pack.garbage_since_ms, self.is_changed) = (Some(now_ms), true);
+                pack.garbage_since_ms = Some(now_ms);
+                self.is_changed = true;
             }
         }
         live
@@ -144,7 +151,9 @@ impl<'a> IndexEdit<'a> {
     }
 
     pub fn finish(mut self, now_ms: WallMillis) -> EditedIndex {
-        let (live, number, mut exhausted) = (self.note_garbage(now_ms), self.commit.number, Vec::new());
+        let live = self.note_garbage(now_ms);
+        let number = self.commit.number;
+        let mut exhausted = Vec::new();
         let dead = self.contents.packs.extract_if(.., |id, _| !live.contains_key(id));
         self.commit.dead = dead.map(|(id, pack)| (id, pack.order, pack.topics, pack.bytes)).collect();
         for (id, span) in indexes_of(self.manifest).spans().filter(|(_, span)| span.first.index == number) {
@@ -201,7 +210,8 @@ impl IndexAddition {
     /// At least `count` of the oldest runs, if there are so many, mostly of the logs that have the most. The error has
     /// the packs that are in the way, because they also hold runs of copies.
     pub fn choose(manifest: &TierManifest, count: usize) -> Result<IndexAddition, BTreeSet<PackId>> {
-        let (mut tiered, mut of_copies) = (Vec::new(), BTreeSet::new());
+        let mut tiered = Vec::new();
+        let mut of_copies = BTreeSet::new();
         for ((kind, id), log) in manifest.logs().filter(|(_, log)| !log.runs.is_empty()) {
             match kind {
                 RemoteKind::Tiered => tiered.push((id, &log.runs[..])),
@@ -215,7 +225,9 @@ impl IndexAddition {
             let ends = (1..=runs.len()).filter(|end| runs.get(*end).is_none_or(|next| next.pack != runs[end - 1].pack));
             ends.for_each(|end| prefixes.entry(runs[end - 1].pack).or_default().push((log, end)));
         }
-        let (mut taken, mut total, mut packs) = (vec![0; tiered.len()], 0, BTreeSet::new());
+        let mut taken = vec![0; tiered.len()];
+        let mut total = 0;
+        let mut packs = BTreeSet::new();
         let longest = tiered.first().map_or(0, |(_, runs)| runs.len());
         let seeds = (0..longest).rev().flat_map(|left| {
             let logs = tiered.iter().enumerate().take_while(move |(_, (_, runs))| runs.len() > left);

@@ -62,7 +62,8 @@ impl Indexer {
         let tiered = image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered);
         let (logs, runs) = tiered.fold((0, 0), |(logs, runs), (_, log)| (logs + 1, runs + log.runs.len()));
         let setting = later_settings(&parts.config.load()).ottla_tier_metadata_runs as usize;
-        let (kept, indexes) = (setting.max(2 * logs), indexes_of(&image.tier));
+        let kept = setting.max(2 * logs);
+        let indexes = indexes_of(&image.tier);
         if runs > UNINDEXED_RUNS_MAX && !has_indexes(&image) {
             return Err(TierError::Unavailable(format!(
                 "the cluster metadata tracks too many tiered offset ranges ({runs}). Run `ottla upgrade finalize` to \
@@ -78,7 +79,8 @@ impl Indexer {
             return Ok((false, BTreeSet::new()));
         }
         let full = (INDEX_FACTOR * setting).max(4 * logs);
-        let (manifest, count) = (image.tier.clone(), (runs - kept).min(full));
+        let manifest = image.tier.clone();
+        let count = (runs - kept).min(full);
         let addition = match parts.env.blocking(move || IndexAddition::choose(&manifest, count)).await {
             Ok(addition) => addition,
             Err(blockers) => return Ok((false, blockers)),
@@ -100,7 +102,8 @@ impl Indexer {
     /// Visits the most urgent of this broker's indexes in which something is due. True if there was one.
     pub async fn visit_next(&mut self, parts: &TierParts, rewriter: &mut Rewriter) -> Result<bool, TierError> {
         let image = parts.metadata.image();
-        let (indexes, search) = (indexes_of(&image.tier), PackSearch::of(&image));
+        let indexes = indexes_of(&image.tier);
+        let search = PackSearch::of(&image);
         self.visited.retain(|number, _| indexes.summary(*number).is_some());
         self.encrypted.retain(|number, _| indexes.summary(*number).is_some());
         self.unreadable.retain(|number, _| indexes.summary(*number).is_some());
@@ -129,14 +132,18 @@ impl Indexer {
         image: &ClusterImage,
         search: Option<&PackSearch>,
     ) -> Option<(u32, IndexSummary, bool)> {
-        let (indexes, is_mine, now) = (indexes_of(&image.tier), parts.share(image), parts.env.now());
+        let indexes = indexes_of(&image.tier);
+        let is_mine = parts.share(image);
+        let now = parts.env.now();
         indexes.summaries().next()?;
-        let (mut retention, encrypted) = (SpanRetention::new(parts, image), encrypted_topics(parts, image));
-        let (mut deleted, mut expired) = (BTreeSet::new(), BTreeSet::new());
+        let mut retention = SpanRetention::new(parts, image);
+        let encrypted = encrypted_topics(parts, image);
+        let mut deleted = BTreeSet::new();
+        let mut expired = BTreeSet::new();
         for (id, span) in indexes.spans().filter(|(_, span)| is_mine(span.first.index.into())) {
             let FirstRun { index, from, to, .. } = span.first;
-            let (start, is_noted) =
-                (image.tier.tiered(id)?.start, indexes.summary(index).is_some_and(|it| it.garbage_since_ms.is_some()));
+            let start = image.tier.tiered(id)?.start;
+            let is_noted = indexes.summary(index).is_some_and(|it| it.garbage_since_ms.is_some());
             deleted.extend((start >= to || (start > from && !is_noted)).then_some(index));
             expired.extend(retention.new_start(id, [span.first]).map(|_| index));
         }
@@ -175,7 +182,8 @@ impl Indexer {
             return Ok(true);
         }
         rewriter.keys.follow(parts, &image).await?;
-        let (mut edit, mut tally) = (IndexEdit::new(&image.tier, number, contents), JobTally::default());
+        let mut edit = IndexEdit::new(&image.tier, number, contents);
+        let mut tally = JobTally::default();
         let live = edit.note_garbage(parts.env.wall_ms());
         let (mut moved, searched) = search_packs(parts, &image, &mut edit, &mut tally).await;
         let oldest_garbage_ms = parts.env.wall_ms() - parts.garbage_age_max().as_millis() as i64;
@@ -233,7 +241,8 @@ impl<'a> SpanRetention<'a> {
 
     /// Where a log should start whose span begins with `runs`, if that is later than it does.
     fn new_start(&mut self, id: TopicIdPartition, runs: impl IntoIterator<Item = FirstRun>) -> Option<Offset> {
-        let (log, now_ms) = (self.image.tier.tiered(id)?, self.parts.env.wall_ms());
+        let log = self.image.tier.tiered(id)?;
+        let now_ms = self.parts.env.wall_ms();
         self.settings.take_if(|(topic, _)| *topic != id.topic);
         let (_, settings) = self.settings.get_or_insert_with(|| {
             let mut settings = self.parts.settings_of(self.image, id.topic);
@@ -252,7 +261,8 @@ impl<'a> SpanRetention<'a> {
             (id.topic, settings)
         });
         let bytes_kept = u64::try_from(settings.retention_bytes).ok().filter(|_| self.knows_bytes);
-        let (mut bytes, mut start) = (log.bytes, log.start);
+        let mut bytes = log.bytes;
+        let mut start = log.start;
         for run in runs {
             bytes = bytes.saturating_sub(run.bytes.into());
             let is_too_old =
@@ -278,7 +288,8 @@ fn has_records_only_on_disks(parts: &TierParts, image: &ClusterImage) -> bool {
 /// Raises the starts of the logs whose spans begin in this index.
 async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContents) -> Result<(), TierError> {
     let image = parts.metadata.image();
-    let (mut retention, mut changes) = (SpanRetention::new(parts, &image), Vec::new());
+    let mut retention = SpanRetention::new(parts, &image);
+    let mut changes = Vec::new();
     for (id, log) in &contents.logs {
         let span = indexes_of(&image.tier).span(*id).filter(|span| span.first.index == number);
         let runs =
@@ -303,10 +314,12 @@ async fn search_packs(
     edit: &mut IndexEdit<'_>,
     tally: &mut JobTally,
 ) -> (Vec<PackId>, Result<(), TierError>) {
-    let (mut matches, mut outcome) = (Vec::new(), Ok(()));
+    let mut matches = Vec::new();
+    let mut outcome = Ok(());
     let Some(search) = PackSearch::of(image) else { return (matches, outcome) };
     let scale = 1 + edit.contents.logs.values().map(|log| log.runs.len()).sum::<usize>() / RUNS_PER_SEARCH;
-    let (deadline, live) = (parts.env.now() + SEARCH_TIME_MAX * scale as u32, edit.note_garbage(parts.env.wall_ms()));
+    let deadline = parts.env.now() + SEARCH_TIME_MAX * scale as u32;
+    let live = edit.note_garbage(parts.env.wall_ms());
     let waiting = edit.contents.packs.iter().filter(|(id, pack)| search.waits_for(pack.order) && live.contains_key(id));
     let (mut suspects, clean): (Vec<_>, Vec<_>) = waiting
         .map(|(id, pack)| (*id, *pack))
@@ -314,7 +327,8 @@ async fn search_packs(
     clean.iter().for_each(|(id, _)| edit.note_searched(*id, search.latest));
     suspects.sort_by_key(|(_, pack)| pack.order);
     // A match that this visit does not rewrite would be searched, and counted, again.
-    let (mut matched_bytes, bytes_max) = (0, MATCHES_MAX * PACK_BYTES);
+    let mut matched_bytes = 0;
+    let bytes_max = MATCHES_MAX * PACK_BYTES;
     for some in suspects.chunks(SEARCHES_AT_ONCE) {
         let is_full = |matches: usize, bytes: usize| matches >= MATCHES_MAX * scale || bytes >= bytes_max;
         if outcome.is_err() || is_full(matches.len(), matched_bytes) || parts.env.now() >= deadline {
@@ -373,7 +387,8 @@ async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) ->
     }
     if let Some((contents, summary)) = contents.zip(commit.after.as_mut()) {
         let id = parts.env.random_uuid();
-        let (mut pack, run) = (PackWriter::new(id), parts.env.blocking(move || contents.encode(id)).await);
+        let mut pack = PackWriter::new(id);
+        let run = parts.env.blocking(move || contents.encode(id)).await;
         summary.place = pack.add(vec![run])[0];
         // It holds no records, so no job concerns it.
         Shipment::begin(parts, &parts.metadata.image(), pack, &PackKeys::default()).await?.arrival(parts).await?;
@@ -390,8 +405,8 @@ fn encrypted_topics(parts: &TierParts, image: &ClusterImage) -> BTreeSet<TopicId
 
 /// Stands for those of the `encrypted` topics of which an index may have plain runs; `None` if there is none.
 fn digest(encrypted: &BTreeSet<TopicId>, summary: &IndexSummary) -> Option<u64> {
-    let (mut hasher, mut suspects) =
-        (DefaultHasher::new(), encrypted.iter().filter(|it| summary.plain_topics & topic_bit(**it) != 0).peekable());
+    let mut hasher = DefaultHasher::new();
+    let mut suspects = encrypted.iter().filter(|it| summary.plain_topics & topic_bit(**it) != 0).peekable();
     suspects.peek()?;
     suspects.for_each(|topic| topic.hash(&mut hasher));
     Some(hasher.finish())

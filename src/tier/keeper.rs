@@ -57,7 +57,8 @@ pub struct Keeper {
 impl Keeper {
     /// Returns the pause before the next round.
     pub async fn round(&mut self, parts: &TierParts) -> Duration {
-        let (image, meters) = (parts.metadata.image(), parts.tier.meters());
+        let image = parts.metadata.image();
+        let meters = parts.tier.meters();
         if !parts.is_keeper(&image) {
             *self = Keeper::default();
             parts.findings.lock().generation = None;
@@ -124,7 +125,9 @@ impl Keeper {
     }
 
     fn plan(&mut self, parts: &TierParts, image: &ClusterImage) -> KeeperPlan {
-        let (now, delay, findings) = (parts.env.now(), parts.delete_delay(), parts.findings.lock());
+        let now = parts.env.now();
+        let delay = parts.delete_delay();
+        let findings = parts.findings.lock();
         let watched = image.tier.packs().filter(|(_, pack)| pack.live_bytes == 0).map(|(id, pack)| {
             let known = self.watched.get(&id).filter(|(state, _)| *state == pack.state);
             (id, known.copied().unwrap_or((pack.state, now)))
@@ -134,7 +137,8 @@ impl Keeper {
         let newest_removal = open.iter().rfind(|job| removes_records(job)).map_or(0, |job| job.id);
         let mut plan = KeeperPlan::default();
         for (id, (state, since)) in &self.watched {
-            let (age, is_awaited) = (now - *since, image.tier.pack(*id).is_some_and(|it| it.order < newest_removal));
+            let age = now - *since;
+            let is_awaited = image.tier.pack(*id).is_some_and(|it| it.order < newest_removal);
             let limit = |time: Duration| if is_awaited { time.min(PUT_TIME) } else { time };
             let is_early = sabotage::on(sabotage::PackDeletedEarly);
             let due = match state {
@@ -190,7 +194,8 @@ fn keys_retired_by(image: &ClusterImage, job: &Job) -> Vec<u64> {
 
 /// Deletes packs and keys. Returns why a pack could not be deleted, which holds up nothing else.
 async fn delete(parts: &TierParts, packs: &[PackId], keys: BTreeSet<u64>) -> Result<Option<TierError>, TierError> {
-    let (mut deleted, mut failure) = (Vec::new(), None);
+    let mut deleted = Vec::new();
+    let mut failure = None;
     for some in packs.chunks(DELETIONS_AT_ONCE) {
         let outcomes = join_all(some.iter().map(|id| parts.packs().delete(*id))).await;
         deleted.extend(some.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()).map(|(id, _)| *id));

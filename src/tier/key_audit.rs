@@ -12,12 +12,14 @@ use ottla_tier_format::{RootKeyUse, TierError};
 
 /// Writes the keys that the bucket has lost from this broker's memory again. Returns a failure if it has none of one.
 pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, TierError> {
-    let (keys, before) = (parts.packs().keys(), parts.metadata.image());
+    let keys = parts.packs().keys();
+    let before = parts.metadata.image();
     let destroyed = || before.orders.iter().filter_map(|job| job.tier.as_ref()).flat_map(|it| &it.keys_destroyed);
     if keys.root().is_none() || (before.tier.keys().next().is_none() && destroyed().next().is_none()) {
         return Ok(None);
     }
-    let (stored, mut failure) = (keys.list().await?, None);
+    let stored = keys.list().await?;
+    let mut failure = None;
     for id in destroyed().filter(|id| stored.binary_search(id).is_ok() && before.tier.key(**id).is_none()) {
         keys.delete(*id).await?;
         tracing::warn!(key = format!("{id:016x}"), "deleted a destroyed encryption key that reappeared in the bucket");
@@ -48,11 +50,13 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
 /// Opens every key and the head of every restore point, and wraps them with the current root key if that `is_requested`
 /// or safe. Publishes which root keys are needed, and fails if a key cannot be opened.
 pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), TierError> {
-    let (packs, image) = (parts.packs(), parts.metadata.image());
+    let packs = parts.packs();
+    let image = parts.metadata.image();
     let current = packs.keys().root().map(|root| root.fingerprint());
     let current = current.filter(|root| is_requested || has_root_key_everywhere(&image, root));
     let current = current.and_then(|root| u64::from_str_radix(&root, 16).ok());
-    let (mut uses, mut failure) = (BTreeMap::<u64, RootKeyUse>::new(), None);
+    let mut uses = BTreeMap::<u64, RootKeyUse>::new();
+    let mut failure = None;
     for (id, _) in image.tier.keys() {
         let (mut root, opened) = match packs.keys().open_stored(id).await {
             // `restore_lost_keys` reports it.

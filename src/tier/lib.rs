@@ -71,7 +71,9 @@ pub fn start(parts: &TierParts) {
 type TaskRound<S> = BoxFuture<'static, (Duration, S)>;
 
 fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierParts, S) -> TaskRound<S>) {
-    let (env, images, parts) = (parts.env.clone(), parts.metadata.watch(), parts.clone());
+    let env = parts.env.clone();
+    let images = parts.metadata.watch();
+    let parts = parts.clone();
     env.spawn(repeat(env.clone(), images, move |state| round(parts.clone(), state)));
 }
 
@@ -107,7 +109,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn after_a_panic_the_rounds_go_on_from_nothing() {
-        let (env, (tell, mut told)) = (Env::real(), tokio::sync::mpsc::channel(16));
+        let env = Env::real();
+        let (tell, mut told) = tokio::sync::mpsc::channel(16);
         let round = move |rounds: u32| -> TaskRound<u32> {
             let tell = tell.clone();
             Box::pin(async move {

@@ -60,9 +60,12 @@ impl Ownership {
     pub async fn confirm(&mut self, parts: &TierParts) -> Result<i64, TierError> {
         // A manifest is adopted, an earlier keeper's claim is completed, then this one's is made, completed and found.
         for _ in 0..6 {
-            let (image, found) = (parts.metadata.image(), parts.packs().owner().await?);
-            let (before, take_over) = (image.tier.owner, parts.config.load().broker().ottla_tier_take_over);
-            let (step, standing) = (next_step(&before, found, self.token, take_over), TierStanding::of(&image));
+            let image = parts.metadata.image();
+            let found = parts.packs().owner().await?;
+            let before = image.tier.owner;
+            let take_over = parts.config.load().broker().ottla_tier_take_over;
+            let step = next_step(&before, found, self.token, take_over);
+            let standing = TierStanding::of(&image);
             match (standing, step) {
                 _ if standing.awaits_manifest() && (found.0 > 0 || step == ClaimStep::TakeOver) => {
                     catch_up(parts, &image, found.0).await?;
@@ -216,7 +219,8 @@ impl PlaceCheck {
 
 /// Adopts the newest manifest, or rebuilds it, and lets the tiered topics take records again.
 async fn catch_up(parts: &TierParts, image: &ClusterImage, found: i64) -> Result<(), TierError> {
-    let (before, standing) = (image.tier.owner, TierStanding::of(image));
+    let before = image.tier.owner;
+    let standing = TierStanding::of(image);
     let scope = match standing {
         TierStanding::Recovered(offset) => AdoptionScope::Everything { since: offset },
         _ => AdoptionScope::Rebuild { extends: standing == TierStanding::Rebuilding(true) },

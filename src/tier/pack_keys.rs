@@ -48,7 +48,8 @@ impl PackKeys {
         topic: TopicId,
         was_encrypted: bool,
     ) -> Result<Option<DataKey>, TierError> {
-        let (wanted, keys) = (TierKey { topic, generation: image.orders.key_generation(topic) }, parts.packs().keys());
+        let wanted = TierKey { topic, generation: image.orders.key_generation(topic) };
+        let keys = parts.packs().keys();
         if !was_encrypted && !is_encrypted(parts, image, topic) {
             return Ok(None);
         }

@@ -130,8 +130,9 @@ impl Reclaimer {
         search: Option<&PackSearch>,
     ) -> Result<bool, TierError> {
         let Some(search) = search else { return Ok(false) };
-        let (is_keeper, is_mine, deadline) =
-            (parts.is_keeper(image), parts.share(image), parts.env.now() + SEARCH_TIME_MAX);
+        let is_keeper = parts.is_keeper(image);
+        let is_mine = parts.share(image);
+        let deadline = parts.env.now() + SEARCH_TIME_MAX;
         let mut waiting: Vec<(u32, PackId, Pack)> = {
             let findings = parts.findings.lock();
             let committed = image.tier.packs().filter(|(id, pack)| {
@@ -144,7 +145,10 @@ impl Reclaimer {
                 .collect()
         };
         waiting.sort_unstable_by_key(|(job, id, _)| (*job, *id));
-        let (mut clean, mut matches, mut tally, mut failure) = (Vec::new(), 0, JobTally::default(), None);
+        let mut clean = Vec::new();
+        let mut matches = 0;
+        let mut tally = JobTally::default();
+        let mut failure = None;
         for (job, id, pack) in waiting {
             if !search.concerns(job, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
                 clean.push((id, search.latest));
@@ -171,11 +175,14 @@ impl Reclaimer {
 
     /// The runs to rewrite, the most urgent first.
     fn plan(&mut self, parts: &TierParts, image: &ClusterImage, is_survey: bool) -> Vec<RunGroup> {
-        let (is_keeper, is_mine, now_ms) = (parts.is_keeper(image), parts.share(image), parts.env.wall_ms());
+        let is_keeper = parts.is_keeper(image);
+        let is_mine = parts.share(image);
+        let now_ms = parts.env.wall_ms();
         if is_keeper && parts.packs().keys().root().is_some() {
             self.unwanted.extend(plain_packs(&image.tier, |topic| is_encrypted(parts, image, topic)));
         }
-        let (age_max, half_dead_age) = (parts.garbage_age_max(), HALF_DEAD_DELAYS * parts.delete_delay());
+        let age_max = parts.garbage_age_max();
+        let half_dead_age = HALF_DEAD_DELAYS * parts.delete_delay();
         let is_due = |(id, since_ms): &(&PackId, &WallMillis)| {
             let is_half_dead = image.tier.pack(**id).is_some_and(|pack| pack.live_bytes < pack.bytes / 2);
             let age = Duration::from_millis((now_ms - **since_ms).max(0) as u64);
@@ -186,7 +193,8 @@ impl Reclaimer {
         let moved: BTreeSet<PackId> = due.chain(&condemned).chain(&self.unwanted).copied().collect();
         let mut groups = runs_of(&image.tier, &moved);
         groups.sort_by_cached_key(|(_, runs)| {
-            let (id, job) = (runs[0].pack, image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order));
+            let id = runs[0].pack;
+            let job = image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order);
             (!condemned.contains(&id), job, id, runs[0].position)
         });
         if is_keeper && (is_survey || self.has_rewritten) {
@@ -212,7 +220,8 @@ impl Reclaimer {
                 continue;
             };
             let (rewrites, removals): (Vec<_>, Vec<_>) = rewrites.into_iter().unzip();
-            let (taken, mut tally) = (shipment.commit(parts, Vec::new(), rewrites).await?, JobTally::default());
+            let taken = shipment.commit(parts, Vec::new(), rewrites).await?;
+            let mut tally = JobTally::default();
             removals.iter().zip(&taken).filter(|(_, is_taken)| **is_taken).for_each(|(it, _)| tally.add_records(it));
             tally.submit(parts).await;
             has_progress |= taken.contains(&true);

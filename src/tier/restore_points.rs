@@ -137,7 +137,8 @@ impl RestorePoints {
             let why = "cannot write a restore point: another broker has taken over tier maintenance";
             return Err(TierError::Unavailable(why.into()));
         }
-        let (packs, name) = (parts.packs().clone(), RestorePointName { generation, offset: image.index.next_offset });
+        let packs = parts.packs().clone();
+        let name = RestorePointName { generation, offset: image.index.next_offset };
         let point = RestorePoint { written_ms, image: storable(parts, &image)? };
         let bytes = parts.env.blocking(move || packs.encode_restore_point(&point)).await;
         parts.packs().put_restore_point(name, bytes).await?;
@@ -227,7 +228,8 @@ impl Unneeded {
 /// Notes in the metadata that a point is about to be written, so that a copy of an earlier state can tell that it is
 /// one. Returns the time and the image for the point.
 async fn announce(parts: &TierParts) -> Result<(WallMillis, Arc<ClusterImage>), TierError> {
-    let (image, now_ms) = (parts.metadata.image(), parts.env.wall_ms());
+    let image = parts.metadata.image();
+    let now_ms = parts.env.wall_ms();
     if !has_indexes(&image) {
         return Ok((now_ms, image));
     }
@@ -284,7 +286,8 @@ mod tests {
 
     #[test]
     fn points_are_thinned_out_and_expire() {
-        let (mut points, hour_ms) = (Vec::new(), 3_600_000);
+        let mut points = Vec::new();
+        let hour_ms = 3_600_000;
         for now_ms in (0..48 * hour_ms).step_by(300_000) {
             let kept = kept_points(&points, now_ms, Duration::from_secs(8 * 3600));
             points.retain(|(name, _)| kept.contains(name));

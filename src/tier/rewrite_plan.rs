@@ -25,7 +25,8 @@ pub fn is_plain(run: &Run) -> bool {
 
 /// The packs with plain runs of encrypted topics, and, while there are any, those whose dead bytes may be such runs.
 pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
-    let (mut packs, mut topics) = (BTreeSet::new(), BTreeSet::new());
+    let mut packs = BTreeSet::new();
+    let mut topics = BTreeSet::new();
     for ((_, id), log) in manifest.logs() {
         let mut plain = log.runs.iter().filter(|run| is_plain(run)).peekable();
         if plain.peek().is_some() && is_encrypted(id.topic) {
@@ -74,7 +75,8 @@ pub fn small_runs(manifest: &TierManifest, mut limits_of: impl FnMut(TopicId) ->
             whole.chunk_by(|earlier, later| is_small(earlier) && is_small(later) && earlier.epoch == later.epoch);
         for row in rows.filter(|row| row.len() >= MERGED_RUNS_MIN) {
             let limits = limits_of(id.1.topic).for_log(log.bytes);
-            let (bytes_max, mut bytes) = (MERGED_BYTES_MAX.min(log.bytes / 8).min(limits.bytes), u64::MAX);
+            let bytes_max = MERGED_BYTES_MAX.min(log.bytes / 8).min(limits.bytes);
+            let mut bytes = u64::MAX;
             // A run has only its newest time, so a group begins at that of the run before it.
             let time_before =
                 |run: &Run| log.runs[..log.index_of(run.from)].last().map_or(i64::MIN, |it| it.max_timestamp);
@@ -104,7 +106,8 @@ mod tests {
 
     /// The lengths of the groups of a log whose runs have these epochs and bytes.
     fn merged(runs: impl Iterator<Item = (i32, u32)>, limits: RunLimits) -> Vec<usize> {
-        let (pack, id) = (KafkaUuid(1), (RemoteKind::Tiered, TopicIdPartition { topic: KafkaUuid(7), partition: 0 }));
+        let pack = KafkaUuid(1);
+        let id = (RemoteKind::Tiered, TopicIdPartition { topic: KafkaUuid(7), partition: 0 });
         let run = |(from, (epoch, bytes))| Run {
             pack,
             from,

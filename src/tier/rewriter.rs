@@ -51,9 +51,11 @@ impl Rewriter {
     pub fn divide(&self, parts: &TierParts, image: &ClusterImage, mut groups: Vec<RunGroup>) -> Vec<Vec<RunGroup>> {
         groups.retain(|(_, runs)| !self.unreadable.contains_key(&(runs[0].pack, runs[0].position)));
         groups.truncate(fitting(&groups, PACKS_PER_ROUND));
-        let (mut classes, mut lifetimes) = (BTreeMap::<_, Vec<RunGroup>>::new(), BTreeMap::new());
+        let mut classes = BTreeMap::<_, Vec<RunGroup>>::new();
+        let mut lifetimes = BTreeMap::new();
         for group in groups {
-            let (kind, topic) = (group.0.0, group.0.1.topic);
+            let kind = group.0.0;
+            let topic = group.0.1.topic;
             let lifetime = *lifetimes.entry(topic).or_insert_with(|| lifetime_class(&parts.settings_of(image, topic)));
             classes.entry((kind == RemoteKind::Tiered).then_some(lifetime)).or_default().push(group);
         }
@@ -73,15 +75,19 @@ impl Rewriter {
         image: &ClusterImage,
         groups: &[RunGroup],
     ) -> Result<Option<RewrittenPack>, TierError> {
-        let (mut pack, mut reads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
+        let mut pack = PackWriter::new(parts.env.random_uuid());
+        let mut reads = Vec::new();
         for ((remote, runs), read) in groups.iter().zip(shared_reads(parts, groups)) {
             let key = self.keys.of(parts, image, remote.1.topic, runs.iter().any(|run| run.key != 0)).await;
             if let Err(failure @ TierError::Unavailable(_)) = key {
                 return Err(failure);
             }
             let start = image.tier.log(*remote).filter(|_| has_indexes(image)).map_or(0, |log| log.start);
-            let (from, now_ms) = (runs[0].from.max(start), runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
-            let (pack, id, job) = (pack.id(), remote.1, image.orders.latest());
+            let from = runs[0].from.max(start);
+            let now_ms = runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0);
+            let pack = pack.id();
+            let id = remote.1;
+            let job = image.orders.latest();
             reads.push(copy(
                 parts,
                 image,
@@ -90,7 +96,9 @@ impl Rewriter {
                 read,
             ));
         }
-        let (mut copies, mut rewrites, mut failures) = (stream::iter(reads).buffered(GROUPS_AT_ONCE), Vec::new(), 0);
+        let mut copies = stream::iter(reads).buffered(GROUPS_AT_ONCE);
+        let mut rewrites = Vec::new();
+        let mut failures = 0;
         for (id, runs) in groups {
             let sources: Vec<_> = runs.iter().map(|run| (run.pack, run.position)).collect();
             match copies.next().await {
@@ -133,7 +141,8 @@ fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<Coa
     let mut reads = Vec::with_capacity(groups.len());
     for of_pack in groups.chunk_by(|(_, one), (_, next)| one.len() + next.len() == 2 && one[0].pack == next[0].pack) {
         for together in neighbours(of_pack, |(_, runs)| &runs[0]) {
-            let (first, last) = (together[0].1[0], together[together.len() - 1].1[0]);
+            let first = together[0].1[0];
+            let last = together[together.len() - 1].1[0];
             let range = first.position.into()..u64::from(last.position) + u64::from(last.length);
             let read =
                 (together.len() > 1).then(|| (first.position, parts.packs().get(first.pack, range).boxed().shared()));
@@ -152,7 +161,10 @@ async fn copy(
     shared: Option<CoalescedRead<'_>>,
 ) -> Result<(WrittenRun, RemovedRecords), TierError> {
     let plan = plan?;
-    let (id, from, mut writer, mut removed) = (plan.id, plan.from, RunWriter::new(plan), RemovedRecords::new());
+    let id = plan.id;
+    let from = plan.from;
+    let mut writer = RunWriter::new(plan);
+    let mut removed = RemovedRecords::new();
     for run in runs {
         let (head, blocks) = match shared.clone() {
             Some((position, read)) => {

@@ -123,7 +123,9 @@ impl PackSearch {
                 // A copy that has diverged from its log has records of earlier epochs beyond the end.
                 erasures.extend(it.erasure(id.partition).filter(|it| run.from < it.end || run.epoch < it.epoch));
             } else if it.kind.erases() && (is_named || !(id.topic.is_zero() || self.named.contains(&id.topic))) {
-                let (job, salt, hashes) = (it.id, it.salt, it.hashes.clone());
+                let job = it.id;
+                let salt = it.salt;
+                let hashes = it.hashes.clone();
                 erasures.push(Erasure { order: job, salt, hashes, end: Offset::MAX, epoch: LeaderEpoch::MAX });
             }
         }
@@ -136,7 +138,8 @@ pub fn neighbours<T>(mut runs: &[T], run_of: fn(&T) -> &Run) -> impl Iterator<It
     std::iter::from_fn(move || {
         let start = run_of(runs.first()?).position;
         let joins = |pair: &&[T]| {
-            let (last, next) = (run_of(&pair[0]), run_of(&pair[1]));
+            let last = run_of(&pair[0]);
+            let next = run_of(&pair[1]);
             next.position.checked_sub(last.position.saturating_add(last.length)).is_some_and(|gap| gap <= GAP_BYTES_MAX)
                 && (next.position - start).saturating_add(next.length) <= READ_BYTES_MAX
         };
@@ -147,7 +150,8 @@ pub fn neighbours<T>(mut runs: &[T], run_of: fn(&T) -> &Run) -> impl Iterator<It
 }
 
 async fn search_runs(parts: &TierParts, runs: &[SuspectRun]) -> Result<bool, TierError> {
-    let (first, last) = (&runs[0].1, &runs[runs.len() - 1].1);
+    let first = &runs[0].1;
+    let last = &runs[runs.len() - 1].1;
     let stored =
         parts.packs().get(first.pack, first.position.into()..u64::from(last.position) + u64::from(last.length)).await?;
     for (id, run, erasures) in runs {

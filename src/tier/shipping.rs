@@ -26,7 +26,9 @@ impl Shipment {
         writer: PackWriter,
         keys: &PackKeys,
     ) -> Result<Shipment, TierError> {
-        let (pack, bytes, packs) = (writer.id(), writer.bytes(), parts.packs().clone());
+        let pack = writer.id();
+        let bytes = writer.bytes();
+        let packs = parts.packs().clone();
         parts.change(TierChange::Begin { pack, order: image.orders.latest(), keys: keys.made() }).await?;
         Ok(Shipment { pack, bytes, put: parts.env.spawn(async move { packs.put(writer).await }) })
     }
@@ -53,7 +55,8 @@ impl Shipment {
         uploads: Vec<Upload>,
         rewrites: Vec<RunRewrite>,
     ) -> Result<Vec<bool>, TierError> {
-        let (pack, bytes) = (self.pack, self.bytes);
+        let pack = self.pack;
+        let bytes = self.bytes;
         self.arrival(parts).await?;
         let why = match parts.metadata.change_tier(TierChange::Commit { pack, bytes, uploads, rewrites }).await {
             Ok(taken) => return Ok(taken),

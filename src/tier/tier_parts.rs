@@ -133,8 +133,8 @@ impl TierParts {
     }
 
     pub(crate) fn restore_point_retention(&self) -> Duration {
-        let (set_ms, delay) =
-            (later_settings(&self.config.load()).ottla_tier_restore_point_retention_ms, self.delete_delay());
+        let set_ms = later_settings(&self.config.load()).ottla_tier_restore_point_retention_ms;
+        let delay = self.delete_delay();
         let by_default = if delay < DEFAULT_DELETE_DELAY { DELAYS_PER_RETENTION * delay } else { Duration::MAX };
         u64::try_from(set_ms).map_or(by_default, Duration::from_millis).min(self.reclaim_delay() / 3)
     }

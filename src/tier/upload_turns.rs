@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn rounds_of_one_upload_serve_all() {
         let rank = |(kind, partition)| (kind, 0, TopicIdPartition { topic: KafkaUuid(1), partition });
-        let (due, mut turns) = ([(Tiered, 0), (Tiered, 1), (Tiered, 2), (Copy, 3), (Copy, 4)], UploadTurns::default());
+        let due = [(Tiered, 0), (Tiered, 1), (Tiered, 2), (Copy, 3), (Copy, 4)];
+        let mut turns = UploadTurns::default();
         for expected in [3, 0, 4, 1, 3, 2, 4, 0] {
             let next = due.map(rank).into_iter().min_by_key(|rank| turns.key(*rank)).unwrap();
             assert_eq!(next.2.partition, expected);

@@ -79,13 +79,14 @@ impl Uploader {
         let has_passed = |since: Option<Instant>, time| since.is_none_or(|since| parts.env.now() >= since + time);
         let drains = has_passed(self.drained, 2 * parts.interval());
         let copies = drains && has_passed(self.copied, parts.restore_point_interval());
-        let (hosted, image) = (parts.partitions.all(), reconciled_image(parts).await);
+        let hosted = parts.partitions.all();
+        let image = reconciled_image(parts).await;
         let tiered =
             |it: &Arc<Partition>| it.tier_change().map(|(epoch, to)| ((RemoteKind::Tiered, it.id()), epoch, to));
         // The settings of a cluster that went back in time must not delete what the bucket has gained since.
         let is_owner = image.tier.owner.other.is_none();
-        let (mut changes, mut jobs) =
-            (hosted.iter().filter(|_| is_owner).filter_map(tiered).collect::<Vec<_>>(), Vec::new());
+        let mut changes = hosted.iter().filter(|_| is_owner).filter_map(tiered).collect::<Vec<_>>();
+        let mut jobs = Vec::new();
         // Tiered records cannot be decoded without their schemas, so those do not wait for the next restore point.
         let registry_topic = parts.config.load().broker().ottla_registry_topic.clone();
         for partition in hosted.iter().filter(|it| copies || (drains && **it.topic() == *registry_topic)) {
@@ -137,10 +138,13 @@ impl Uploader {
         drains: bool,
     ) -> Result<(usize, bool), TierError> {
         let puts_max = (parts.env.memory().shares().limit_bytes / MEMORY_PER_PUT).clamp(1, 4);
-        let (mut under_way, mut packs, mut outcome) = (VecDeque::new(), 0, self.keys.follow(parts, image).await);
+        let mut under_way = VecDeque::new();
+        let mut packs = 0;
+        let mut outcome = self.keys.follow(parts, image).await;
         let round_end = parts.env.now() + parts.interval().max(ROUND_MIN);
         loop {
-            let (now, rate) = (parts.env.now(), copy_rate(parts));
+            let now = parts.env.now();
+            let rate = copy_rate(parts);
             // Under a quota, a pack is what it allows in an interval.
             let pack_bytes = ((rate * parts.interval().as_secs_f64().max(1.0)) as usize).min(PACK_BYTES);
             let allowed = self.sent.map_or(now, |(at, bytes)| at + time_at_rate(bytes.into(), rate));
@@ -150,7 +154,8 @@ impl Uploader {
             if goes_on && now >= allowed && under_way.len() < puts_max {
                 let (writer, uploads) = self.fill(parts, image, jobs, pack_bytes).await;
                 if !uploads.is_empty() {
-                    (self.sent, packs) = (Some((now, writer.bytes())), packs + 1);
+                    self.sent = Some((now, writer.bytes()));
+                    packs = packs + 1;
                     let shipment = Shipment::begin(parts, image, writer, &self.keys).await;
                     outcome = shipment.map(|it| under_way.push_back((it, uploads)));
                 }
@@ -172,7 +177,8 @@ impl Uploader {
         jobs: &mut VecDeque<UploadJob>,
         bytes_max: usize,
     ) -> (PackWriter, Vec<PackedUpload>) {
-        let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
+        let mut pack = PackWriter::new(parts.env.random_uuid());
+        let mut uploads = Vec::new();
         let room = |pack: &PackWriter| pack.room().min(bytes_max.saturating_sub(pack.bytes() as usize));
         // Copies are replaced within hours, so they share no pack with tiered runs.
         let is_tiered = jobs.front().is_some_and(|job| job.kind == RemoteKind::Tiered);
@@ -180,7 +186,9 @@ impl Uploader {
             jobs.pop_front_if(|job| room(&pack) > 0 && (job.kind == RemoteKind::Tiered) == is_tiered)
         {
             self.turns.note_served(job.rank());
-            let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
+            let id = job.partition.id();
+            let leader_epoch = job.range.leader_epoch;
+            let opens = job.opens;
             let key = match self.keys.of(parts, image, id.topic, false).await {
                 Ok(key) => key,
                 Err(failure) => {
@@ -191,7 +199,9 @@ impl Uploader {
                     continue;
                 }
             };
-            let (from, order, now_ms) = (job.range.from, image.orders.latest(), parts.env.wall_ms());
+            let from = job.range.from;
+            let order = image.orders.latest();
+            let now_ms = parts.env.wall_ms();
             let writer =
                 RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms }).within(job.limits(image));
             match job.read(parts, image, writer, room(&pack)).await {
@@ -238,7 +248,8 @@ impl UploadJob {
         mut writer: RunWriter,
         room: usize,
     ) -> Result<(RunWriter, bool), Option<TierError>> {
-        let (partition, id) = (&self.partition, self.partition.id());
+        let partition = &self.partition;
+        let id = self.partition.id();
         let unreadable = |why: &dyn std::fmt::Display| Some(TierError::Unreadable(format!("{partition:?}: {why}")));
         let mut is_whole = false;
         while !is_whole && writer.bytes() < room && writer.runs() < RUNS_AT_ONCE {
@@ -248,7 +259,8 @@ impl UploadJob {
                 ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError => unreadable(&code.name()),
                 _ => None,
             })?;
-            let (is_empty, erasures) = (batches.is_empty(), image.orders.erasures(id.topic, id.partition, 0));
+            let is_empty = batches.is_empty();
+            let erasures = image.orders.erasures(id.topic, id.partition, 0);
             let push = move || {
                 erasures.filter_all(&mut batches).map_err(|error| TierError::Unreadable(error.to_string()))?;
                 writer.push(batches, &aborted).map(|()| writer)
@@ -257,7 +269,8 @@ impl UploadJob {
             is_whole = is_empty || writer.end() >= self.range.to;
             if is_whole && self.kind != RemoteKind::Tiered {
                 let to = partition.end_of_copy(self.range.to);
-                (is_whole, self.range.to) = (to == self.range.to, to);
+                is_whole = to == self.range.to;
+                self.range.to = to;
             }
         }
         let bytes = writer.bytes() as u64;
@@ -299,14 +312,16 @@ fn plan_copy(
     jobs: &mut Vec<UploadJob>,
 ) {
     let (Some(stable), Ok(offsets)) = (partition.stable_range(), partition.offsets()) else { return };
-    let (id, settings) = (partition.id(), partition.settings());
+    let id = partition.id();
+    let settings = partition.settings();
     let [copy, draft] = [RemoteKind::Copy, RemoteKind::Draft].map(|kind| image.tier.log((kind, id)));
     let config = parts.config.load();
     let is_copied = config.is_own_topic(partition.topic())
         || (settings.cleanup_policy.compact && config.broker().ottla_tier_copy_compacted);
     let steps = if is_copied {
-        let (log_end, tombstone_ms, epoch_at) =
-            (offsets.log_end, settings.delete_retention_ms, &|at| partition.epoch_at(at));
+        let log_end = offsets.log_end;
+        let tombstone_ms = settings.delete_retention_ms;
+        let epoch_at = &|at| partition.epoch_at(at);
         let has_lost_records =
             copy.is_some_and(|it| it.bytes + partition.bytes_between(it.end, stable.to) > stable.bytes);
         let garbage_ms = if has_lost_records { parts.garbage_age_max().as_millis() as i64 } else { i64::MAX };

@@ -26,7 +26,8 @@ pub fn parse_time(text: &str) -> Option<WallMillis> {
 /// The milliseconds of `500ms`, `10s`, `5m`, `1h30m`, `2d`, `1w` or `1,200 d 5 h`.
 pub fn parse_span_ms(text: &str) -> Option<i64> {
     let ungrouped = ungrouped(text)?;
-    let (mut text, mut sum_ms) = (ungrouped.trim(), 0i64);
+    let mut text = ungrouped.trim();
+    let mut sum_ms = 0i64;
     loop {
         let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
         let (unit, rest) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));

@@ -112,7 +112,8 @@ pub fn root_keys(job: &JobDetails) -> BTreeSet<&str> {
 
 /// What a job asks for: `erase 2 keys from topic orders`.
 pub fn job_text(job: &JobDetails) -> String {
-    let (topic, keys) = (printable(&job.topic), counted(job.keys, "key"));
+    let topic = printable(&job.topic);
+    let keys = counted(job.keys, "key");
     match job.action {
         JobAction::Erase => format!("erase {keys} from topic {topic}"),
         JobAction::EraseAndRetire => {
@@ -166,7 +167,8 @@ fn unmatched_keys(job: &JobDetails, keys: usize) -> Option<String> {
 }
 
 fn done(job: &JobDetails, who: &str, work: &JobWork, place: &str) -> String {
-    let (records, places) = (counted(work.records_removed, "record"), counted(work.places, place));
+    let records = counted(work.records_removed, "record");
+    let places = counted(work.places, place);
     let destroyed = format!("{} destroyed", counted(work.keys_destroyed.len(), "encryption key"));
     let what = match job.action {
         JobAction::Erase => format!("{records} removed, {places} processed"),

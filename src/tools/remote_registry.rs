@@ -155,7 +155,8 @@ impl RemoteRegistry {
         draft: &SchemaDraft,
         against: Option<u32>,
     ) -> Result<Value, RemoteFailure> {
-        let (body, query) = (self.body(draft).await?, format!("verbose=true&normalize={}", draft.normalize));
+        let body = self.body(draft).await?;
+        let query = format!("verbose=true&normalize={}", draft.normalize);
         let path = |version: &str| format!("/compatibility/subjects/{}/versions{version}?{query}", encoded(subject));
         if let Some(version) = against {
             return self.ask(&path(&format!("/{version}")), Some(&body)).await;
@@ -233,7 +234,8 @@ impl RemoteRegistry {
     }
 
     async fn ask_as(&self, method: Option<Method>, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
-        let (url, is_change) = (format!("{}{path}", self.url), method.is_some());
+        let url = format!("{}{path}", self.url);
+        let is_change = method.is_some();
         let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };
         let unanswered = |why: String| RemoteFailure { status: 0, code: 0, message: self.no_response(&why) };
         let (status, body) = web::send_json_as(&self.env, &self.access, method, &request).await.map_err(unanswered)?;

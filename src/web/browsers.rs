@@ -66,7 +66,8 @@ impl OwnNames {
                 || origin.split_once("://").is_some_and(|(_, of)| of.eq_ignore_ascii_case(host))
         };
         let is_from_here = |site| matches!(site, "same-origin" | "none");
-        let (origin, site) = (header(headers, "origin"), header(headers, "sec-fetch-site"));
+        let origin = header(headers, "origin");
+        let site = header(headers, "sec-fetch-site");
         match origin.is_none_or(is_own) && site.is_none_or(is_from_here) {
             true => Ok(()),
             false => Err(WebError::new(

@@ -66,7 +66,9 @@ impl Callers {
             return Ok(self.admit(logins.principal_of(channel)?, peer, None));
         };
         let login = logins.prove(channel, peer, LoginProof::Header(header)).await?;
-        let (principal, logins, channel) = (login.principal.clone(), Arc::clone(logins), channel.clone());
+        let principal = login.principal.clone();
+        let logins = Arc::clone(logins);
+        let channel = channel.clone();
         let check = move || Box::pin(std::future::ready(logins.holds(&login, &channel))) as _;
         Ok(self.admit(principal, peer, Some(Arc::new(check))))
     }
@@ -176,7 +178,8 @@ impl Caller {
 
     /// As [`Caller::client`], but not shared: its waiting fetches and joins delay no other request.
     pub fn own_client(&self, client_id: &str) -> KafkaClient {
-        let (principal, address) = (Principal::clone(&self.requester.principal), (self.requester.host, 0).into());
+        let principal = Principal::clone(&self.requester.principal);
+        let address = (self.requester.host, 0).into();
         in_process_client(&self.callers.services, principal, address, client_id)
     }
 

@@ -167,9 +167,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn idle_connections_make_room_and_end() {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("node"));
-        let (open, began, host) = (WebConnections::new(16), env.now(), IpAddr::from([10, 0, 0, 1]));
+        let open = WebConnections::new(16);
+        let began = env.now();
+        let host = IpAddr::from([10, 0, 0, 1]);
         let admit = |number| open.admit(number, (host, 17), began + Duration::from_millis(number)).unwrap();
-        let (busy, idle) = (admit(0), admit(1));
+        let busy = admit(0);
+        let idle = admit(1);
         let _request = busy.begin_request(began);
         (2..=16).for_each(|number| drop(admit(number)));
         assert!(open.count() == 16 && open.admit(17, (host, 16), began).is_none());

@@ -126,7 +126,9 @@ impl WebListener {
     }
 
     async fn bound(services: &Arc<Services>, at: &HttpAddress, service: &'static str) -> Result<WebListener, String> {
-        let (env, config, logins) = (&services.env, services.config.load_full(), WebLogins::new(services)?);
+        let env = &services.env;
+        let config = services.config.load_full();
+        let logins = WebLogins::new(services)?;
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {
                 return Err("https requires a Kafka listener with TLS enabled, because the HTTP server reuses that \
@@ -175,7 +177,9 @@ impl WebListener {
 
     async fn accept(self: Arc<Self>, answerer: Answerer) {
         let serve = |stream, peer, connection| {
-            let (listener, answerer, channel) = (Arc::clone(&self), answerer.clone(), Channel::default());
+            let listener = Arc::clone(&self);
+            let answerer = answerer.clone();
+            let channel = Channel::default();
             Box::pin(WebClient { listener, answerer, connection, peer, channel }.serve(stream)) as _
         };
         let tasks = (&self.env, spawn_low_priority as _);
@@ -185,9 +189,11 @@ impl WebListener {
 
 /// The current `max.connections.per.ip` of an address.
 fn per_ip_max(services: &Services) -> Box<dyn Fn(IpAddr) -> usize + Send + Sync> {
-    let (config, known) = (Arc::clone(&services.config), Mutex::new(None));
+    let config = Arc::clone(&services.config);
+    let known = Mutex::new(None);
     Box::new(move |host| {
-        let (current, mut known) = (config.load_full(), known.lock());
+        let current = config.load_full();
+        let mut known = known.lock();
         known.take_if(|(from, _)| !Arc::ptr_eq(from, &current));
         known.get_or_insert_with(|| (Arc::clone(&current), NetworkLimits::of(&current))).1.per_ip(host)
     })
@@ -240,7 +246,8 @@ impl WebClient {
         listener.names.check(&head.headers, self.peer.ip(), listener.needs_login())?;
         let authorization = head.headers.get("authorization").map(|value| value.as_bytes());
         let caller = listener.callers.authenticate(&listener.logins, &self.channel, self.peer, authorization).await?;
-        let (memory, is_safe) = (caller.memory(), head.method.is_safe());
+        let memory = caller.memory();
+        let is_safe = head.method.is_safe();
         let slot = self.slot(Some(&caller))?;
         let request = self.served(head, (body, &memory), caller)?;
         Ok(memory.charge(Arc::clone(service).answer(request).await?, is_safe)?.keeping(slot))
@@ -260,7 +267,8 @@ impl WebClient {
         check_address(&head)?;
         let visitor = gate.admit(&head, &self.channel, self.peer).await?;
         self.connection.set_guest(visitor.caller.is_none());
-        let (skipped, is_safe) = (gate.prefix_segments(head.uri.path()), head.method.is_safe());
+        let skipped = gate.prefix_segments(head.uri.path());
+        let is_safe = head.method.is_safe();
         let memory = visitor.caller.as_ref().map_or_else(|| HttpMemory::of_guests(&self.listener.env), Caller::memory);
         let slot = self.slot(visitor.caller.as_ref())?;
         let mut request = self.served(head, (body, &memory), visitor)?;

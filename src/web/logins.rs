@@ -129,7 +129,8 @@ impl LendingListener {
 impl WebLogins {
     /// The error is a sentence for the operator.
     pub(crate) fn new(services: &Arc<Services>) -> Result<WebLogins, String> {
-        let (config, security) = (services.config.load(), &services.logins.settings);
+        let config = services.config.load();
+        let security = &services.logins.settings;
         let named: Vec<_> = config.broker().ottla_http_login_listeners.iter().map(|name| name.to_uppercase()).collect();
         let of_clients = || config.listeners().iter().filter(|listener| !listener.controller);
         if let Some(name) = named.iter().find(|name| !of_clients().any(|listener| listener.name == **name)) {
@@ -156,7 +157,8 @@ impl WebLogins {
             |one: &LendingListener| security.mechanisms(&one.name).is_some_and(|all| all.iter().any(is_unsigned));
         // Such a listener may be hidden from the network, and lets everybody be any user.
         let believes_unsigned = !named.is_empty() || listeners.iter().all(believes);
-        let (proven, deriving) = (Mutex::default(), Arc::new(Semaphore::new(1)));
+        let proven = Mutex::default();
+        let deriving = Arc::new(Semaphore::new(1));
         Ok(WebLogins { services: Arc::clone(services), listeners, believes_unsigned, proven, deriving })
     }
 
@@ -311,7 +313,8 @@ impl WebLogins {
     }
 
     async fn by_scram(&self, offered: &[EnabledMechanism], user: &str, password: &str) -> Option<LoginBasis> {
-        let (image, key) = (self.services.metadata.image(), &self.services.logins.fake_salt_key);
+        let image = self.services.metadata.image();
+        let key = &self.services.logins.fake_salt_key;
         let is_offered =
             |scram: &ScramMechanism| offered.iter().any(|one| one.mechanism == SaslMechanism::Scram(*scram));
         let claims = [ScramMechanism::Sha256, ScramMechanism::Sha512].into_iter().filter(is_offered).map(|scram| {

@@ -99,7 +99,8 @@ impl HttpMemory {
                 return Err(self.exhausted());
             }
         }
-        let (memory, mut first) = (self.clone(), Some(permit));
+        let memory = self.clone();
+        let mut first = Some(permit);
         let mut counted = move |chunk: Bytes| {
             let mut permit = first.take().unwrap_or_else(|| memory.empty_permit());
             permit.force(chunk.len());
@@ -141,7 +142,10 @@ pub fn json_tree_cost(json: &[u8]) -> usize {
 
 /// The values, and the objects among them.
 fn count_json(json: &[u8]) -> (usize, usize) {
-    let (mut values, mut objects, mut is_quoted, mut is_escaped) = (0, 0, false, false);
+    let mut values = 0;
+    let mut objects = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for byte in json {
         match byte {
             _ if is_escaped => is_escaped = false,

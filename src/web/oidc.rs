@@ -150,7 +150,8 @@ impl OidcProvider {
     }
 
     async fn tokens(&self, access: &WebAccess, grant: &[(&str, &str)]) -> Result<IssuedTokens, String> {
-        let (url, id) = (self.endpoints().await?.token_endpoint, &self.client.id);
+        let url = self.endpoints().await?.token_endpoint;
+        let id = &self.client.id;
         let authorization = self
             .client
             .secret

@@ -156,7 +156,8 @@ impl RequestBody {
     /// All of the body. `cost` is the memory for handling it, besides its copies. All is reserved until both the
     /// request and the bytes are dropped.
     pub async fn whole(&mut self, cost: fn(&[u8]) -> usize) -> Result<Bytes, WebError> {
-        let (env, mut permit) = (self.memory.env().clone(), self.memory.empty_permit());
+        let env = self.memory.env().clone();
+        let mut permit = self.memory.empty_permit();
         let late = || WebError::new(408, format!("The request body was not received within {WHOLE_TIMEOUT:?}"));
         let body = env.timeout(WHOLE_TIMEOUT, self.collect(&mut permit)).await.ok_or_else(late)??;
         let (cost, body) = match body.len() > UNCOUNTED_BYTES {
@@ -185,7 +186,8 @@ impl RequestBody {
     /// Lowers [`RequestBody::bytes_max`].
     pub fn limit(&mut self, bytes_max: usize) {
         if bytes_max < self.bytes_max {
-            (self.bytes_max, self.too_large) = (bytes_max, too_large(bytes_max, ""));
+            self.bytes_max = bytes_max;
+            self.too_large = too_large(bytes_max, "");
         }
     }
 
@@ -193,13 +195,15 @@ impl RequestBody {
     /// protocol reports the denial for each record.
     pub fn require_write(&mut self, caller: &Caller, topic: &str) {
         if self.bytes_max > UNCOUNTED_BYTES && !caller.may_see(Operation::Write, ResourceType::Topic, topic) {
-            let (caller, topic) = (caller.clone(), topic.to_owned());
+            let caller = caller.clone();
+            let topic = topic.to_owned();
             let denied = move || {
                 // For the audit log.
                 caller.may(Operation::Write, ResourceType::Topic, &topic);
                 WebError::new(40301, format!("Not authorized to access topics: [{topic}]"))
             };
-            (self.bytes_max, self.too_large) = (UNCOUNTED_BYTES, Box::new(denied));
+            self.bytes_max = UNCOUNTED_BYTES;
+            self.too_large = Box::new(denied);
         }
     }
 

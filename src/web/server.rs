@@ -58,7 +58,8 @@ pub fn serve_plain(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let serve = |stream, _, connection: Arc<WebConnection>| {
-            let (env, respond) = (env.clone(), Arc::clone(&respond));
+            let env = env.clone();
+            let respond = Arc::clone(&respond);
             Box::pin(async move {
                 let stream = Box::new(WatchedStream { first: None, stream, connection: Arc::clone(&connection) });
                 let answer = |head, body| {
@@ -100,7 +101,8 @@ pub(crate) async fn accept(
             continue;
         };
         let served = serve(stream, peer, Arc::clone(&connection));
-        let (clock, connections) = (env.clone(), Arc::clone(connections));
+        let clock = env.clone();
+        let connections = Arc::clone(connections);
         let task = async move {
             let why = tokio::select! {
                 biased;
@@ -122,9 +124,11 @@ pub(crate) async fn speak(
     answer: &(dyn Fn(Parts, IncomingBody) -> BoxFuture<'static, WebResponse> + Sync),
 ) -> Result<(), String> {
     let service = service_fn(|request: Request<Incoming>| {
-        let (in_progress, (head, body)) = (connection.begin_request(env.now()), request.into_parts());
+        let in_progress = connection.begin_request(env.now());
+        let (head, body) = request.into_parts();
         let body = IncomingBody(Arc::new(Mutex::new(body)));
-        let (answering, env) = (answer(head, body.clone()), env.clone());
+        let answering = answer(head, body.clone());
+        let env = env.clone();
         async move {
             let mut response = answering.await;
             if response.is_whole() && !body.discard(&env).await {
@@ -227,7 +231,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn idle_connections_are_closed() {
         let env = start("live").await;
-        let (mut silent, mut halting, mut asking) = (connect(&env).await, connect(&env).await, connect(&env).await);
+        let mut silent = connect(&env).await;
+        let mut halting = connect(&env).await;
+        let mut asking = connect(&env).await;
         halting.write_all(b"GET / HTT").await.unwrap();
         let began = env.now();
         env.sleep(IDLE_MAX / 2).await;

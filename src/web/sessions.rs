@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn a_user_who_logs_in_without_end_loses_only_their_own_sessions() {
-        let (mut sessions, start) = (BrowserSessions::new(HOUR), Env::real().now());
+        let mut sessions = BrowserSessions::new(HOUR);
+        let start = Env::real().now();
         sessions.begin("first", login("alice", 0), None, start);
         for number in 0..SESSIONS_MAX as u64 + 10 {
             sessions.begin(&number.to_string(), login("bob", 0), None, start + Duration::from_millis(number));
@@ -101,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_renewal_changes_no_user() {
-        let (mut sessions, now) = (BrowserSessions::new(HOUR), Env::real().now());
+        let mut sessions = BrowserSessions::new(HOUR);
+        let now = Env::real().now();
         sessions.begin("id", login("alice", 100_000), Some(ProviderGrant::default()), now);
         assert_eq!([0, 70_000, 70_001].map(|ms| sessions.due("id", ms).is_some()), [false, true, true]);
         sessions.renew("id", login("root", 200_000));

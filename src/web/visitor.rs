@@ -121,7 +121,8 @@ impl SiteGate {
         // A proxy with a login of its own may pass its header on.
         visitor.session = cookie(&head.headers, &visitor.cookie_name("session")).map(str::to_owned);
         if let Some(id) = visitor.session.clone() {
-            let (gate, channel) = (Arc::clone(self), channel.clone());
+            let gate = Arc::clone(self);
+            let channel = channel.clone();
             let resume = move || Arc::clone(&gate).resume(id.clone(), channel.clone(), peer);
             if let Some(login) = resume().await {
                 let check = move || Box::pin(resume().map(|login| login.is_some())) as _;
@@ -143,7 +144,9 @@ impl SiteGate {
         self.sessions.lock().login(&id, began)?;
         let due = self.sessions.lock().due(&id, self.env.wall_ms());
         if let Some(grant) = due {
-            let (gate, id, channel) = (Arc::clone(&self), id.clone(), channel.clone());
+            let gate = Arc::clone(&self);
+            let id = id.clone();
+            let channel = channel.clone();
             // In a task, because a request that is abandoned would lose the next refresh token.
             let refresh = self.env.spawn(async move {
                 let mut granted = grant.lock().await;
@@ -237,7 +240,8 @@ impl Visitor {
     /// The login page of the identity provider, and a `Set-Cookie` that ties its answer to this browser. `next` comes
     /// back from [`Visitor::return_from_provider`].
     pub async fn leave_for_provider(&self, next: &str) -> Result<(String, String), WebError> {
-        let (state, verifier) = (self.secret_text(), self.secret_text());
+        let state = self.secret_text();
+        let verifier = self.secret_text();
         let url = self.provider()?.login_url(&self.redirect_uri(), &state, &verifier).await.map_err(unreachable)?;
         // The way back begins on the provider's site, which a strict cookie would not survive.
         let kept = format!("{state}.{verifier}.{}; Max-Age={PROVIDER_SECONDS_MAX}", encode_segment(next));
@@ -246,7 +250,8 @@ impl Visitor {
 
     /// Begins a session with the answer of the provider; returns its `Set-Cookie`, and `next`.
     pub async fn return_from_provider(request: &SiteRequest) -> Result<(String, String), WebError> {
-        let (visitor, query) = (&request.caller, &request.query);
+        let visitor = &request.caller;
+        let query = &request.query;
         let kept: Vec<_> = request.cookie(&visitor.cookie_name("login")).unwrap_or_default().splitn(3, '.').collect();
         let (verifier, next) = match kept[..] {
             [state, verifier, next] if query.get("state") == Some(state) => (verifier, next),
@@ -288,7 +293,8 @@ impl Visitor {
     }
 
     fn cookie_for(&self, name: &str, value: &str, same_site: &str) -> String {
-        let (name, prefix) = (self.cookie_name(name), self.gate.prefix());
+        let name = self.cookie_name(name);
+        let prefix = self.gate.prefix();
         let path = if prefix.is_empty() { "/" } else { prefix };
         let secure = if self.origin.starts_with("https:") { "; Secure" } else { "" };
         format!("{name}={value}; Path={path}; HttpOnly; SameSite={same_site}{secure}")
@@ -300,7 +306,8 @@ impl Visitor {
 
     fn begin(&self, login: ProvenLogin, grant: Option<ProviderGrant>) -> String {
         tracing::info!(principal = ?login.principal.to_string(), peer = %self.peer, "logged in to the console");
-        let (id, mut sessions) = (self.secret_text(), self.gate.sessions.lock());
+        let id = self.secret_text();
+        let mut sessions = self.gate.sessions.lock();
         self.session.iter().for_each(|earlier| drop(sessions.end(earlier)));
         sessions.begin(&id, login, grant, self.gate.env.now());
         self.set_cookie("session", &id)

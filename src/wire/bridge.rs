@@ -387,7 +387,8 @@ mod tests {
     fn a_field_the_crate_lacks_is_put_aside_and_comes_back() {
         let id: [u8; 16] = std::array::from_fn(|at| at as u8 + 1);
         let body = commit(id);
-        let (newer, older) = (schema::request(8, 10).unwrap(), schema::request(8, 9).unwrap());
+        let newer = schema::request(8, 10).unwrap();
+        let older = schema::request(8, 9).unwrap();
         assert_eq!(guard::walk(newer, &body), Ok(body.len()));
         let bridged = request(8, 10, body.clone().into()).unwrap();
         assert_eq!(guard::walk(older, &bridged), Ok(bridged.len()));

@@ -164,7 +164,9 @@ mod tests {
 
     /// Feeds `bytes` in pieces of at most `piece`; returns the frames and the most memory held.
     fn feed(buffer: &mut FrameBuffer, bytes: &[u8], piece: usize) -> Result<(Vec<Bytes>, usize), FrameRefused> {
-        let (mut frames, mut memory, mut rest) = (Vec::new(), 0, bytes);
+        let mut frames = Vec::new();
+        let mut memory = 0;
+        let mut rest = bytes;
         while !rest.is_empty() {
             let growth = buffer.growth();
             let count = rest.len().min(piece).min(growth);

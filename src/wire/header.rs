@@ -37,7 +37,9 @@ pub fn api_key(frame: &[u8]) -> Option<i16> {
 /// the client id: such a request is either refused or is ApiVersions, whose body is then not read.
 pub fn parse(frame: &Bytes) -> Result<(RequestHead, Bytes), Malformed> {
     let mut cursor = Cursor::new(frame);
-    let (api_key, version, correlation_id) = (cursor.i16()?, cursor.i16()?, cursor.i32()?);
+    let api_key = cursor.i16()?;
+    let version = cursor.i16()?;
+    let correlation_id = cursor.i32()?;
     let client_id = match cursor.string_length(false)? {
         None => Arc::from(""),
         // Kafka refuses no name for its encoding, see `super::text`.

@@ -192,7 +192,12 @@ fn parse(text: &'static str) -> Table {
 fn parse_message(line: &'static str) -> Message {
     let mut words = line.splitn(6, ' ');
     let mut word = || words.next().unwrap_or_default();
-    let (api_key, name, direction, versions, header, fields) = (word(), word(), word(), word(), word(), word());
+    let api_key = word();
+    let name = word();
+    let direction = word();
+    let versions = word();
+    let header = word();
+    let fields = word();
     let direction = match direction {
         "request" => Direction::Request,
         "response" => Direction::Response,

@@ -93,7 +93,8 @@ impl Rewriting<'_> {
         let count = self.cursor.unsigned_varint()?;
         put_unsigned_varint(&mut self.out, count);
         for _ in 0..count {
-            let (tag, size) = (self.cursor.unsigned_varint()?, self.cursor.unsigned_varint()? as usize);
+            let tag = self.cursor.unsigned_varint()?;
+            let size = self.cursor.unsigned_varint()? as usize;
             let before = std::mem::take(&mut self.out);
             match known.iter().find(|(known, _)| *known == tag) {
                 Some((_, field)) => self.value(&field.kind)?,

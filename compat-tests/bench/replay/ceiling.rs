@@ -51,7 +51,8 @@ fn serve(mut clients: Vec<TcpStream>, file: Option<File>, request_bytes: usize) 
     clients.iter().try_for_each(|client| client.set_nodelay(true))?;
     let mut memory = vec![0; clients.len() * request_bytes + 2 * BLOCK];
     let start = memory.as_ptr().align_offset(BLOCK);
-    let (group, mut at) = (&mut memory[start..], 0);
+    let group = &mut memory[start..];
+    let mut at = 0;
     while !clients.is_empty() {
         let mut filled = 0;
         clients.retain_mut(|client| {

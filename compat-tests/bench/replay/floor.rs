@@ -11,14 +11,16 @@ use std::time::{Duration, Instant};
 use super::{Options, Outcome, said, together};
 
 pub fn floor(options: &Options) -> Outcome<String> {
-    let (path, record) = (options.text("file", None)?, options.number("record", Some(1024))?.max(1));
+    let path = options.text("file", None)?;
+    let record = options.number("record", Some(1024))?.max(1);
     let records = (options.number("bytes", None)? / record) as usize;
     let gap = Duration::from_secs_f64(record as f64 / options.number("rate", None)?.max(1) as f64);
     let run = together(1, |_| {
         let mut file = File::create_new(&path).map_err(said(&path))?;
         Ok(move |start: Instant| {
             let due_at = |number: usize| start + gap * number as u32;
-            let (mut latencies, mut bytes) = (Vec::with_capacity(records), Vec::new());
+            let mut latencies = Vec::with_capacity(records);
+            let mut bytes = Vec::new();
             while latencies.len() < records {
                 let first = latencies.len();
                 thread::sleep(due_at(first).saturating_duration_since(Instant::now()));

@@ -15,8 +15,10 @@ use super::{Cursor, Fields, Options, Outcome, Peer, ends, fetch_body, frame, sai
 const BATCH_HEAD: i64 = 27;
 
 pub fn lagging(options: &Options) -> Outcome<String> {
-    let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
-    let (partitions, connections) = (options.number("partitions", None)?, options.number("connections", None)?.max(1));
+    let broker = options.text("broker", None)?;
+    let topic = options.text("topic", None)?;
+    let partitions = options.number("partitions", None)?;
+    let connections = options.number("connections", None)?.max(1);
     let records = options.number("records", Some(i64::MAX as u64))? as i64;
     let width = options.number("width", Some(partitions))?;
     until_led(&broker, &topic, partitions)?;
@@ -28,7 +30,9 @@ pub fn lagging(options: &Options) -> Outcome<String> {
         let offset = (shortest - records) * number as i64 / connections as i64;
         let own = (0..width).map(|index| ((number * width + index) % partitions) as i32);
         let mut cursors: Vec<Cursor> = own.map(|partition| Cursor { partition, offset }).collect();
-        let (mut peer, topic, done) = (Peer::connect(&broker)?, topic.clone(), done.clone());
+        let mut peer = Peer::connect(&broker)?;
+        let topic = topic.clone();
+        let done = done.clone();
         Ok(move |_: Instant| {
             let mut latencies = Vec::new();
             while !cursors.is_empty() {
@@ -78,7 +82,8 @@ impl Arriving<'_> {
     /// Reads `left` bytes of batches, of which the last may be incomplete.
     fn batches(&mut self, mut left: i64, cursor: &mut Cursor) -> Outcome<()> {
         while left >= BATCH_HEAD {
-            let (base, rest) = (self.number(8)?, self.number(4)? + 12 - BATCH_HEAD);
+            let base = self.number(8)?;
+            let rest = self.number(4)? + 12 - BATCH_HEAD;
             self.skip(11)?;
             let next = base + self.number(4)? + 1;
             left -= BATCH_HEAD;

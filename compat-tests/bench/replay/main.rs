@@ -269,7 +269,8 @@ impl Peer {
 // ---- create --------------------------------------------------------------------------------------------------------
 
 fn create(options: &Options) -> Outcome<String> {
-    let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
+    let broker = options.text("broker", None)?;
+    let topic = options.text("topic", None)?;
     let partitions = options.number("partitions", Some(1))?;
     let mut body = Vec::new();
     body.extend(1i32.to_be_bytes());
@@ -345,8 +346,10 @@ struct Line {
 /// The requests of connection `number`.
 fn line(options: &Options, number: u64) -> Outcome<Line> {
     let topic = options.text("topic", None)?;
-    let (partitions, connections) = (options.number("partitions", Some(1))?, options.number("connections", Some(1))?);
-    let (record, size) = (options.number("record", Some(1024))?, options.number("batch", Some(16384))?);
+    let partitions = options.number("partitions", Some(1))?;
+    let connections = options.number("connections", Some(1))?;
+    let record = options.number("record", Some(1024))?;
+    let size = options.number("batch", Some(16384))?;
     let per_request = options.number("per-request", Some(1))?.max(1) as usize;
     let acks: i16 = options.text("acks", Some("-1"))?.parse().map_err(|_| "--acks is -1, 0 or 1")?;
     let (batch, count) = batch(record as usize, size as usize, number + 1);
@@ -380,7 +383,8 @@ fn check_produced(body: &[u8]) -> Outcome<()> {
     for _ in 0..fields.number(4)? {
         fields.text()?;
         for _ in 0..fields.number(4)? {
-            let (partition, code) = (fields.number(4)?, fields.number(2)?);
+            let partition = fields.number(4)?;
+            let code = fields.number(2)?;
             if code != 0 {
                 return Err(format!("partition {partition}: error {code}"));
             }
@@ -401,7 +405,8 @@ fn produce(options: &Options) -> Outcome<String> {
 
 fn produce_to(broker: &str, options: &Options) -> Outcome<String> {
     let connections = options.number("connections", Some(1))?.max(1);
-    let (total, rate) = (options.number("bytes", None)?, options.number("rate", Some(0))?);
+    let total = options.number("bytes", None)?;
+    let rate = options.number("rate", Some(0))?;
     let window = options.number("in-flight", Some(5))?.max(1) as usize;
     let left = Arc::new(AtomicI64::new(total as i64));
     if options.number("until-closed", Some(0))? == 1 {
@@ -415,7 +420,8 @@ fn produce_to(broker: &str, options: &Options) -> Outcome<String> {
     let run = together(connections, |number| {
         let line = line(options, number)?;
         let peer = Peer::connect(broker)?;
-        let (left, done) = (left.clone(), done.clone());
+        let left = left.clone();
+        let done = done.clone();
         // At a fixed rate the connections take turns. Requests that arrive together would share one sync.
         let turn = Duration::from_nanos((line.value_bytes * number * 1_000_000_000).checked_div(rate).unwrap_or(0));
         Ok(move |start: Instant| produce_line(peer, line, window, rate / connections, &left, &done, start + turn))
@@ -434,7 +440,8 @@ fn produce_line(
 ) -> Outcome<Vec<u32>> {
     let mut latencies = Vec::new();
     let mut sent: VecDeque<(i32, Instant)> = VecDeque::new();
-    let (mut correlation, mut frames) = (0i32, 0usize);
+    let mut correlation = 0i32;
+    let mut frames = 0usize;
     let gap = if rate == 0 { None } else { Some(Duration::from_secs_f64(line.value_bytes as f64 / rate as f64)) };
     let mut more = true;
     while more || !sent.is_empty() {
@@ -461,7 +468,7 @@ fn produce_line(
                 let index = frames % line.frames.len();
                 peer.send(&mut line.frames[index], correlation)?;
                 sent.push_back((correlation, at));
-                (correlation, frames) = (correlation + 1, frames + 1);
+                correlation = correlation + 1; frames = frames + 1;
                 continue;
             }
         }
@@ -523,7 +530,8 @@ fn take_fetched(body: &[u8], cursors: &mut [Cursor]) -> Outcome<u64> {
     for _ in 0..fields.number(4)? {
         fields.text()?;
         for _ in 0..fields.number(4)? {
-            let (partition, code) = (fields.number(4)?, fields.number(2)?);
+            let partition = fields.number(4)?;
+            let code = fields.number(2)?;
             if code != 0 {
                 return Err(format!("fetch of partition {partition}: error {code}"));
             }
@@ -538,7 +546,8 @@ fn take_fetched(body: &[u8], cursors: &mut [Cursor]) -> Outcome<u64> {
             let cursor = cursors.iter_mut().find(|cursor| i64::from(cursor.partition) == partition);
             let cursor = cursor.ok_or("a partition that nobody asked for")?;
             while records.0.len() >= 61 {
-                let (base, rest) = (records.number(8)?, records.number(4)? as usize);
+                let base = records.number(8)?;
+                let rest = records.number(4)? as usize;
                 if rest > records.0.len() {
                     break;
                 }
@@ -558,9 +567,12 @@ fn take_fetched(body: &[u8], cursors: &mut [Cursor]) -> Outcome<u64> {
 fn fetch(options: &Options) -> Outcome<String> {
     let connections = options.number("connections", Some(1))?.max(1);
     let partitions = options.number("partitions", Some(1))?;
-    let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
-    let (max, total) = (options.number("max", Some(1 << 20))?, options.number("total", Some(50 << 20))?);
-    let (wait, min) = (options.number("wait", Some(500))?, options.number("min", Some(1))?);
+    let broker = options.text("broker", None)?;
+    let topic = options.text("topic", None)?;
+    let max = options.number("max", Some(1 << 20))?;
+    let total = options.number("total", Some(50 << 20))?;
+    let wait = options.number("wait", Some(500))?;
+    let min = options.number("min", Some(1))?;
     let bytes = options.number("bytes", None)?;
     let left = Arc::new(AtomicI64::new(bytes as i64));
     let done = Arc::new(AtomicU64::new(0));
@@ -572,9 +584,12 @@ fn fetch(options: &Options) -> Outcome<String> {
         let mut peer = Peer::connect(&broker)?;
         let mut ends = ends(&mut peer, &topic, partitions)?;
         ends.sort_by_key(|end| end.partition);
-        let (left, done, topic) = (left.clone(), done.clone(), topic.clone());
+        let left = left.clone();
+        let done = done.clone();
+        let topic = topic.clone();
         Ok(move |_: Instant| {
-            let (mut latencies, mut correlation) = (Vec::new(), 0);
+            let mut latencies = Vec::new();
+            let mut correlation = 0;
             // A fetch at the end of all partitions would wait, and that time would count.
             let has_more = |cursor: &Cursor| cursor.offset < ends[cursor.partition as usize].offset;
             while left.load(Ordering::Relaxed) > 0 && cursors.iter().any(has_more) {
@@ -597,16 +612,22 @@ fn fetch(options: &Options) -> Outcome<String> {
 /// Reads partitions to their ends, one after the other, on every connection. No two runs for different parts read the
 /// same.
 fn each(options: &Options) -> Outcome<String> {
-    let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
-    let (max, total) = (options.number("max", Some(1 << 20))?, options.number("total", Some(50 << 20))?);
-    let (part, parts) = (options.number("part", Some(0))?, options.number("parts", Some(1))?.max(1));
-    let (partitions, readers) = (options.number("partitions", None)?, options.number("readers", Some(1))?.max(1));
+    let broker = options.text("broker", None)?;
+    let topic = options.text("topic", None)?;
+    let max = options.number("max", Some(1 << 20))?;
+    let total = options.number("total", Some(50 << 20))?;
+    let part = options.number("part", Some(0))?;
+    let parts = options.number("parts", Some(1))?.max(1);
+    let partitions = options.number("partitions", None)?;
+    let readers = options.number("readers", Some(1))?.max(1);
     let bytes = options.number("bytes", Some(u64::MAX))?;
     let done = Arc::new(AtomicU64::new(0));
     let read = done.clone();
     until_led(&broker, &topic, partitions)?;
     let run = together(readers, |_| {
-        let (mut peer, topic, done) = (Peer::connect(&broker)?, topic.clone(), done.clone());
+        let mut peer = Peer::connect(&broker)?;
+        let topic = topic.clone();
+        let done = done.clone();
         let mut wanted = ends(&mut peer, &topic, partitions)?;
         wanted.retain(|end| end.partition as u64 % parts == part);
         // The order of their hashes.
@@ -652,7 +673,8 @@ fn ends(peer: &mut Peer, topic: &str, partitions: u64) -> Outcome<Vec<Cursor>> {
     fields.text()?;
     let mut cursors = Vec::new();
     for _ in 0..fields.number(4)? {
-        let (partition, code) = (fields.number(4)?, fields.number(2)?);
+        let partition = fields.number(4)?;
+        let code = fields.number(2)?;
         if code != 0 {
             return Err(format!("end of partition {partition}: error {code}"));
         }
@@ -678,16 +700,20 @@ fn until_led(broker: &str, topic: &str, partitions: u64) -> Outcome<()> {
 
 fn tail(options: &Options) -> Outcome<String> {
     let connections = options.number("connections", Some(1))?.max(1);
-    let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
-    let (partitions, seconds) = (options.number("partitions", Some(1))?, options.number("seconds", None)?);
+    let broker = options.text("broker", None)?;
+    let topic = options.text("topic", None)?;
+    let partitions = options.number("partitions", Some(1))?;
+    let seconds = options.number("seconds", None)?;
     let bytes = options.number("bytes", Some(u64::MAX))?;
     let done = Arc::new(AtomicU64::new(0));
     let run = together(connections, |_| {
         let mut peer = Peer::connect(&broker)?;
         let mut cursors = ends(&mut peer, &topic, partitions)?;
-        let (done, topic) = (done.clone(), topic.clone());
+        let done = done.clone();
+        let topic = topic.clone();
         Ok(move |start: Instant| {
-            let (mut correlation, mut read) = (0, 0);
+            let mut correlation = 0;
+            let mut read = 0;
             while read < bytes && start.elapsed() < Duration::from_secs(seconds) {
                 let body = fetch_body(&topic, &cursors, 500, 1, 50 << 20, 1 << 20);
                 peer.send(&mut frame(1, 11, &body), correlation)?;

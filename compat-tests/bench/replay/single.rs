@@ -22,7 +22,8 @@ pub fn single(options: &Options) -> Outcome<String> {
     let per_second = options.number("per-second", Some(0))?;
     until_led(&broker, &options.text("topic", None)?, 1)?;
     let run = together(1, |_| {
-        let (peer, request) = (Peer::connect(&broker)?, line(options, 0)?.frames.remove(0));
+        let peer = Peer::connect(&broker)?;
+        let request = line(options, 0)?.frames.remove(0);
         Ok(move |start: Instant| match per_second {
             0 => in_turn(peer, request, start + length),
             _ => overlapping(peer, request, start + length, Duration::from_secs(1) / per_second as u32),
@@ -33,7 +34,8 @@ pub fn single(options: &Options) -> Outcome<String> {
 
 /// As `single` with one request at a time, until a consumer has the record. Its fetch session has `--idle` topics, too.
 pub fn watch(options: &Options) -> Outcome<String> {
-    let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
+    let broker = options.text("broker", None)?;
+    let topic = options.text("topic", None)?;
     let length = Duration::from_secs(options.number("seconds", None)?);
     let mut assigned = Vec::new();
     let mut consumer = Peer::connect(&broker)?;
@@ -45,7 +47,8 @@ pub fn watch(options: &Options) -> Outcome<String> {
     }
     let mut fields = Fields(consumer.ask(1, 11, &session_fetch(0, 0, &assigned))?);
     fields.take(4)?;
-    let (code, session) = (fields.number(2)?, fields.number(4)? as i32);
+    let code = fields.number(2)?;
+    let session = fields.number(4)? as i32;
     if code != 0 || session == 0 {
         return Err(format!("the broker opened no fetch session: error {code}"));
     }
@@ -53,7 +56,8 @@ pub fn watch(options: &Options) -> Outcome<String> {
     let mut prepared = Some((consumer, assigned));
     let run = together(1, |_| {
         let (mut consumer, mut busy) = prepared.take().ok_or("one consumer")?;
-        let (mut producer, mut request) = (Peer::connect(&broker)?, line(options, 0)?.frames.remove(0));
+        let mut producer = Peer::connect(&broker)?;
+        let mut request = line(options, 0)?.frames.remove(0);
         Ok(move |start: Instant| {
             let mut latencies = Vec::new();
             while start.elapsed() < length {
@@ -88,7 +92,8 @@ fn overlapping(mut peer: Peer, request: Vec<u8>, end: Instant, mean_gap: Duratio
     let mut stream = peer.stream.try_clone().map_err(said("socket"))?;
     let (times, sent) = mpsc::sync_channel(IN_FLIGHT_MAX);
     let sender = thread::spawn(move || {
-        let (mut due, mut noise) = (Instant::now(), 1u64);
+        let mut due = Instant::now();
+        let mut noise = 1u64;
         while due < end {
             thread::sleep(due.saturating_duration_since(Instant::now()));
             times.send(Instant::now()).map_err(|_| "the answers are not read")?;

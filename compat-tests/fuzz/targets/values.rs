@@ -36,7 +36,8 @@ fn file(mut data: &[u8]) -> Vec<u8> {
     while let [flags, values, rows, rest @ ..] = data
         && flags & MENDED != 0
     {
-        let (values, rows) = (usize::from(*values), usize::from(*rows));
+        let values = usize::from(*values);
+        let rows = usize::from(*rows);
         if values + rows > rest.len() {
             break;
         }

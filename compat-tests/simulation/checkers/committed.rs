@@ -55,7 +55,8 @@ impl CommittedLog {
     /// The next batch is committed.
     pub fn push(&mut self, batch: Bytes) -> Verdict {
         let BatchFields { offsets, attributes, producer, sequence, .. } = fields(&batch);
-        let (base, end) = (offsets.start, self.end());
+        let base = offsets.start;
+        let end = self.end();
         ensure(base == end || (end..=self.deletable).contains(&base), || {
             format!("the committed batch behind {end} is at {base}")
         })?;
@@ -127,7 +128,8 @@ impl CommittedLog {
         let mut listed: BTreeSet<_> = listed.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
         let mut skipped = BTreeSet::new();
         for batch in self.batches.range(offsets).map(|(_, batch)| fields(batch)) {
-            let (base, id) = (batch.offsets.start, batch.producer.0);
+            let base = batch.offsets.start;
+            let id = batch.producer.0;
             while listed.first().is_some_and(|(first, _)| *first < batch.offsets.end) {
                 skipped.extend(listed.pop_first().map(|(_, producer)| producer));
             }

@@ -42,7 +42,8 @@ impl Deliveries {
 
 #[test]
 fn a_second_delivery_of_what_is_done_is_found() {
-    let (mut deliveries, tp) = (Deliveries::default(), ("orders", 0));
+    let mut deliveries = Deliveries::default();
+    let tp = ("orders", 0);
     deliveries.done(tp, 1);
     deliveries.released(tp, 2, 1);
     let certain = deliveries.certain(tp);

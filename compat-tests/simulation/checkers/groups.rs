@@ -98,7 +98,8 @@ impl Groups {
         if let Some(commit) = commits.and_then(|commits| commits.0.get_mut(&offset))
             && commit.fate == Fate::Unknown
         {
-            (commit.fate, commit.settled) = (fate, now);
+            commit.fate = fate;
+            commit.settled = now;
         }
     }
 

@@ -45,7 +45,8 @@ impl Owners {
 
 #[test]
 fn two_owners_are_found() {
-    let (mut owners, tp) = (Owners::default(), ("orders", 0));
+    let mut owners = Owners::default();
+    let tp = ("orders", 0);
     assert_eq!(owners.take(tp, "a", (0, 10)), Ok(()));
     assert!(owners.take(tp, "b", (9, 19)).is_err(), "a may still have it");
     owners.alive("b", 30);

@@ -109,13 +109,15 @@ impl Plan {
         plan.draw_episodes(rng, 4_000);
         // With a replication factor of 1, an emptied disk loses a partition for good.
         plan.faults.retain(|(_, fault)| !matches!(fault, Fault::Wipe(_)));
-        let (at, down_ms) = (rng.random_range(6_000..30_000), pick(rng, &[20, 1_500, 4_000]));
+        let at = rng.random_range(6_000..30_000);
+        let down_ms = pick(rng, &[20, 1_500, 4_000]);
         plan.crash(rng, at, Target::Controller, down_ms);
         for late in first..count {
             plan.faults.extend([(0, Fault::Leave(late)), (rng.random_range(5_000..22_000), Fault::Return(late))]);
         }
         if rng.random() {
-            let (node, at) = (rng.random_range(0..first), rng.random_range(6_000..16_000));
+            let node = rng.random_range(0..first);
+            let at = rng.random_range(6_000..16_000);
             let back = at + rng.random_range(GONE_MS..18_000);
             plan.faults.extend([(at, Fault::Leave(node)), (back, Fault::Return(node))]);
         }
@@ -138,7 +140,8 @@ impl World {
 
     /// A controller that waits for a lost report of a broker only seems to be at rest, so the state counts, too.
     fn come_to_rest(&mut self) -> Verdict {
-        let (limit_ms, mut why) = (self.cluster.run.now_ms() + REST_MS, String::new());
+        let limit_ms = self.cluster.run.now_ms() + REST_MS;
+        let mut why = String::new();
         let rested = self.until(limit_ms, "", |world, _| {
             let checker = world.cluster.checker.borrow();
             let is_still = checker.moves.is_at_rest(&checker.newest(), world.cluster.run.now_ms());

@@ -254,7 +254,8 @@ impl ClusterChecker {
             let is_checked = |partition: &Arc<Partition>| ![FRAGILE, COMPACTED].contains(&&**partition.topic());
             for partition in services.partitions.all().into_iter().filter(is_checked) {
                 let Some(offsets) = local_offsets(&partition) else { continue };
-                let (durable_end, leads_in) = (partition.durable_end(), partition.leader_epoch());
+                let durable_end = partition.durable_end();
+                let leads_in = partition.leader_epoch();
                 let id = partition.id();
                 states.entry(id).or_default().push(ReplicaState {
                     node: node.index,
@@ -466,7 +467,8 @@ impl ClusterChecker {
                 match &first {
                     None => first = Some((node, log)),
                     Some((other, same)) => {
-                        let (one, other) = (cluster.nodes[node].name(), cluster.nodes[*other].name());
+                        let one = cluster.nodes[node].name();
+                        let other = cluster.nodes[*other].name();
                         ensure(*same == log, || format!("{name}: the logs of {other} and {one} are not the same"))?;
                     }
                 }
@@ -481,7 +483,9 @@ impl ClusterChecker {
 fn check_producers(partition: &Partition, batches: &[Bytes], own: &ProducerIdSpace) -> Verdict {
     let (mut last, mut epochs): (BTreeMap<i64, i64>, BTreeMap<i64, i64>) = Default::default();
     for batch in batches {
-        let (id, epoch, sequence) = (number(batch, 43, 8), number(batch, 51, 2), number(batch, 53, 4));
+        let id = number(batch, 43, 8);
+        let epoch = number(batch, 51, 2);
+        let sequence = number(batch, 53, 4);
         if id < 0 || own.given.iter().any(|ids| ids.contains(&id)) {
             continue;
         }
@@ -510,7 +514,8 @@ impl PartitionHistory {
         ensure(high_watermark <= *durable_end && *durable_end <= log_end && log_start <= high_watermark, || {
             format!("{name}: {offsets:?} and the durable end {durable_end} are out of order")
         })?;
-        let (hosted, life) = (Arc::downgrade(partition), cluster.nodes[*node].life());
+        let hosted = Arc::downgrade(partition);
+        let life = cluster.nodes[*node].life();
         let fresh =
             || Replica { hosted: hosted.clone(), life, agreed: 0, high_watermark: 0, durable_end: 0, log_start: 0 };
         let replica = self.replicas.entry(*node).or_insert_with(fresh);
@@ -569,7 +574,8 @@ impl PartitionHistory {
         state: &ReplicaState,
     ) -> Verdict {
         let ReplicaState { node, partition, offsets, durable_end, leads_in } = state;
-        let (name, id) = (cluster.nodes[*node].name(), BrokerId(cluster.nodes[*node].id()));
+        let name = cluster.nodes[*node].name();
+        let id = BrokerId(cluster.nodes[*node].id());
         if let Some(epoch) = leads_in {
             ensure(*epoch <= registration.leader_epoch, || {
                 format!("{name} leads in {epoch}, which the controller did not decide")
@@ -589,7 +595,8 @@ impl PartitionHistory {
             )
         })?;
         let replica = self.replicas.get_mut(node).expect("it was noted");
-        let (from, to) = (replica.agreed.max(offsets.log_start).max(self.unseen_end), must.min(self.committed_end));
+        let from = replica.agreed.max(offsets.log_start).max(self.unseen_end);
+        let to = must.min(self.committed_end);
         if from >= to {
             return Ok(());
         }

@@ -86,7 +86,8 @@ impl CopyChecker {
 
     /// Holds all that the copy has committed against the source, once the mirror has stopped.
     pub fn check_copies(&self, migration: &Migration) -> Verdict {
-        let (source, copy) = (migration.source.checker.borrow(), migration.copy.checker.borrow());
+        let source = migration.source.checker.borrow();
+        let copy = migration.copy.checker.borrow();
         for tp in checked_partitions() {
             let note = migration.note(tp.0).ok_or("a stopped topic is forgotten")?;
             let stop = note.stops.get(tp.1 as usize).ok_or("a stopped partition is forgotten")?;
@@ -142,7 +143,8 @@ fn leaders(cluster: &Cluster) -> impl Iterator<Item = (usize, Arc<Partition>, i3
     cluster.nodes.iter().flat_map(|node| {
         let hosted = node.services().into_iter().flat_map(|services| services.partitions.all());
         hosted.filter_map(move |partition| {
-            let (epoch, offsets) = (partition.leader_epoch()?, partition.offsets_if_any()?);
+            let epoch = partition.leader_epoch()?;
+            let offsets = partition.offsets_if_any()?;
             Some((node.index, partition, epoch, offsets))
         })
     })
@@ -150,7 +152,8 @@ fn leaders(cluster: &Cluster) -> impl Iterator<Item = (usize, Arc<Partition>, i3
 
 /// The batches from before the stop are the first ones of the source. A drained stop has those below `least`.
 fn check_copy(source: Vec<Bytes>, copy: Vec<Bytes>, stop: &PartitionStop, least: Option<i64>) -> Verdict {
-    let (mut end, mut open) = (0, BTreeSet::new());
+    let mut end = 0;
+    let mut open = BTreeSet::new();
     for (place, batch) in copy.iter().enumerate() {
         let header = BatchHeader::parse(batch).map_err(|why| why.to_string())?;
         if header.leader_epoch >= stop.epoch {

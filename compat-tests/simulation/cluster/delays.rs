@@ -61,10 +61,12 @@ fn draw(rng: &mut ChaCha12Rng) -> Plan {
     let mut plan = Plan { own_topic: Some(LATER), load_ends_ms: 30_000, ..Plan::draw_three(rng) };
     plan.draw_episodes(rng, 8_000);
     plan.faults.retain(|(_, fault)| !matches!(fault, Fault::Wipe(_)));
-    let (at, down_ms) = (rng.random_range(9_000..22_000), pick(rng, &[20, 300, 1_500]));
+    let at = rng.random_range(9_000..22_000);
+    let down_ms = pick(rng, &[20, 300, 1_500]);
     plan.crash(rng, at, Target::Leader, down_ms);
     for _ in 0..rng.random_range(1..5) {
-        let (at, node) = (rng.random_range(6_000..28_000), Target::Node(rng.random_range(0..3)));
+        let at = rng.random_range(6_000..28_000);
+        let node = Target::Node(rng.random_range(0..3));
         let jump = Fault::ClockJump(pick(rng, &[Target::Leader, node]), rng.random_range(-7_000..7_000));
         plan.faults.push((at, jump));
     }
@@ -91,7 +93,8 @@ impl World {
         books.borrow_mut().writers = hosts.len();
         for (index, host) in hosts.iter().enumerate() {
             let client = |role: &str| Client::new(&self.cluster, self.seed, &format!("{role}-{host}"));
-            let (writer, reader) = (write(client("writer"), books.clone()), read(client("reader"), books.clone()));
+            let writer = write(client("writer"), books.clone());
+            let reader = read(client("reader"), books.clone());
             self.sim().client(*host, async move {
                 join(writer, async {
                     if index == 0 {
@@ -144,8 +147,10 @@ async fn write(mut client: Client, books: Rc<RefCell<Books>>) {
     create(&mut client, LATER, &settings).await;
     while client.run.is_loading() {
         client.rest(600).await;
-        let (now_ms, partition) = (client.wall_ms(), client.rng.random_range(0..PARTITIONS));
-        let (mut batch, mut values) = (BatchBuilder::new(now_ms), Vec::new());
+        let now_ms = client.wall_ms();
+        let partition = client.rng.random_range(0..PARTITIONS);
+        let mut batch = BatchBuilder::new(now_ms);
+        let mut values = Vec::new();
         for _ in 0..client.rng.random_range(1..6) {
             let delay_ms = match client.rng.random_range(0..100) {
                 0 if partition == 1 => Some(WEEK_MS),
@@ -191,7 +196,8 @@ impl Books {
         let mut aborted = fetched.aborted_transactions.take().unwrap_or_default();
         let partition = fetched.partition_index as usize;
         for record in requests::fetched(fetched)?.records {
-            let (offset, value) = (record.offset, record.value);
+            let offset = record.offset;
+            let value = record.value;
             self.positions[partition] = offset + 1;
             let begun = aborted.iter().position(|it| it.producer_id.0 == record.producer && it.first_offset <= offset);
             if value.len() == MARKER_BYTES {

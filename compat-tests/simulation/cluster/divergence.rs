@@ -29,7 +29,8 @@ const NOTIFIED_MS: u64 = 2_000;
 pub fn run_divergence(seed: u64, prints_trace: bool) -> Result<Report, BrokenInvariant> {
     let mut rng = ChaCha12Rng::seed_from_u64(seed ^ 0xd1fe_0000);
     let plan = Plan::draw_large(&mut rng, vec![BOTH; 3], 0);
-    let (run, of_world) = (Rc::new(RunState::new(0, prints_trace)), ChaCha12Rng::seed_from_u64(rng.random()));
+    let run = Rc::new(RunState::new(0, prints_trace));
+    let of_world = ChaCha12Rng::seed_from_u64(rng.random());
     report("divergence_seeds", seed, &run, || World::new(seed, plan, run.clone(), of_world).diverge(&mut rng))
 }
 

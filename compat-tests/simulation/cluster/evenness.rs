@@ -36,9 +36,11 @@ pub fn check(image: &ClusterImage, moves: &MoveChecker, plan: &BalancingPlan) ->
 }
 
 fn allowed_moves(image: &ClusterImage, topic: &Topic) -> Vec<AllowedMove> {
-    let (takers, mut allowed) = (takers(image), Vec::new());
+    let takers = takers(image);
+    let mut allowed = Vec::new();
     for (partition, registration) in (0..).zip(&topic.partitions) {
-        let (id, replicas) = (TopicIdPartition { topic: topic.id, partition }, &registration.replicas);
+        let id = TopicIdPartition { topic: topic.id, partition };
+        let replicas = &registration.replicas;
         for &from in replicas {
             let crowd = |broker| others_in_rack(image, replicas, from, broker);
             let free = takers.iter().filter(|to| !replicas.contains(to) && crowd(**to) <= crowd(from));

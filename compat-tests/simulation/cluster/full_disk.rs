@@ -35,7 +35,8 @@ pub fn run_full_disk(seed: u64, prints_trace: bool) -> Result<Report, BrokenInva
     let disk_delay = std::time::Duration::from_millis(2);
     let plan = Plan { has_sick_disks: true, min_isr: 1, disk_delay, ..Plan::draw_large(&mut rng, vec![BROKER], 0) };
     let plan = Plan { latency_max: disk_delay, ..plan };
-    let (run, of_world) = (Rc::new(RunState::new(0, prints_trace)), ChaCha12Rng::seed_from_u64(rng.random()));
+    let run = Rc::new(RunState::new(0, prints_trace));
+    let of_world = ChaCha12Rng::seed_from_u64(rng.random());
     report("full_disk_seeds", seed, &run, || World::new(seed, plan, run.clone(), of_world).fill_and_free(&mut rng))
 }
 
@@ -49,7 +50,8 @@ impl World {
             PARTITIONS,
             settings.into_iter().chain([("min.compaction.lag.ms", &*lag)]).collect(),
         )])?;
-        let (client, is_filled) = (Client::new(&self.cluster, self.seed, HOSTS[0]), Rc::new(Cell::new(false)));
+        let client = Client::new(&self.cluster, self.seed, HOSTS[0]);
+        let is_filled = Rc::new(Cell::new(false));
         self.sim().client(HOSTS[0], fill(client, CAPACITY * rng.random_range(0..18) / 100, is_filled.clone()));
         self.watch("the disk is not filled", |world| world.has_room().map(|()| is_filled.get()))?;
         let end_ms = self.cluster.run.now_ms() + COMPACTED_AFTER_MS + rng.random_range(0..10_000);

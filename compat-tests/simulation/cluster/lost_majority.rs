@@ -36,7 +36,8 @@ impl World {
         let history = self.found_with_topic()?;
         let mut order = [0, 1, 2];
         order.shuffle(rng);
-        let (survivor, lost) = (order[0], &order[1..]);
+        let survivor = order[0];
+        let lost = &order[1..];
         for node in lost.iter().map(|index| self.cluster.nodes[*index].clone()).collect::<Vec<_>>() {
             self.crash(&node, 0, 0)?;
             node.wipe(self.seed);
@@ -46,7 +47,8 @@ impl World {
         let now_ms = self.cluster.run.now_ms();
         let starts_ms = now_ms + rng.random_range(10..3_000);
         let mut faults = vec![(starts_ms, Fault::Restart), (starts_ms + rng.random_range(0..500), Fault::Restart)];
-        let (target, back_ms) = (Target::Node(survivor), starts_ms + rng.random_range(500..6_000));
+        let target = Target::Node(survivor);
+        let back_ms = starts_ms + rng.random_range(500..6_000);
         let crash = Fault::Crash { target, records_kept: 0, metadata_kept: rng.random() };
         // Every fourth seed has the survivor stay away.
         let stays_away = self.seed.is_multiple_of(4);

@@ -148,7 +148,9 @@ impl TierChecker {
     }
 
     fn check_packs(&mut self, cluster: &Cluster) -> Verdict {
-        let (manifest, offset, now_ms) = (&self.image.tier, self.image.index.next_offset, cluster.run.now_ms());
+        let manifest = &self.image.tier;
+        let offset = self.image.index.next_offset;
+        let now_ms = cluster.run.now_ms();
         let used: BTreeSet<_> = manifest.logs().flat_map(|(_, log)| log.runs.iter().map(|run| run.pack)).collect();
         for (id, pack) in manifest.packs() {
             let name = format!("{:032x}", { id.0 });
@@ -177,8 +179,11 @@ impl TierChecker {
     fn check_partition(&mut self, cluster: &Cluster, before: &ClusterImage, tp: TopicPartition) -> Verdict {
         let Some(topic) = self.image.topics.by_name(tp.0).cloned() else { return Ok(()) };
         let id = TopicIdPartition { topic: topic.id, partition: tp.1 };
-        let (may_lose, image) = (self.setting(tp.0, "remote.log.delete.on.disable"), &self.image);
-        let (log, was, now) = (self.logs.entry(id).or_default(), before.tier.tiered(id), image.tier.tiered(id));
+        let may_lose = self.setting(tp.0, "remote.log.delete.on.disable");
+        let image = &self.image;
+        let log = self.logs.entry(id).or_default();
+        let was = before.tier.tiered(id);
+        let now = image.tier.tiered(id);
         let replicas = topic.partition(tp.1).map_or(&[][..], |registration| &registration.replicas);
         let mut starts = Vec::new();
         for node in cluster.nodes.iter().filter(|node| replicas.contains(&BrokerId(node.id()))) {
@@ -186,7 +191,8 @@ impl TierChecker {
             let Some((offsets, hosted)) = hosted.and_then(|it| Some((local_offsets(&it)?, it))) else { continue };
             starts.push((node.name(), offsets.log_start));
             if tp.0 != FRAGILE && (offsets.log_start..offsets.high_watermark).contains(&log.end().max(log.deletable)) {
-                let (from, to) = (log.end().max(offsets.log_start), offsets.high_watermark);
+                let from = log.end().max(offsets.log_start);
+                let to = offsets.high_watermark;
                 read(&hosted, from, to).into_iter().flatten().try_for_each(|batch| log.push(batch))?;
             }
         }
@@ -209,7 +215,8 @@ impl TierChecker {
         ensure(is_switched || was.is_none_or(|was| now.is_some() && was.end <= end), || {
             format!("the tier had {:?}, and has {:?} without an order", span(was), span(now))
         })?;
-        let (uploaded, stable) = (now.and_then(|now| now.runs.last()).map_or(0, |run| run.to), log.last_stable());
+        let uploaded = now.and_then(|now| now.runs.last()).map_or(0, |run| run.to);
+        let stable = log.last_stable();
         ensure(tp.0 == FRAGILE || uploaded <= stable, || format!("{uploaded} is in the tier, and {stable} is stable"))?;
         starts.iter().try_for_each(|(node, local)| {
             ensure(*local <= end.max(log.deletable), || format!("{node} starts at {local}, the tier ends at {end}"))

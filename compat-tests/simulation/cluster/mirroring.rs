@@ -86,7 +86,8 @@ pub struct Migration {
 pub fn run_mirroring(seed: u64, prints_trace: bool) -> Result<Report, BrokenInvariant> {
     let mut rng = ChaCha12Rng::seed_from_u64(seed ^ 0x3144_0000);
     let plan = MirrorPlan::draw(&mut rng);
-    let (of_source, of_copy) = (plan.draw_source(&mut rng), plan.draw_copy(&mut rng));
+    let of_source = plan.draw_source(&mut rng);
+    let of_copy = plan.draw_copy(&mut rng);
     let run = Rc::new(RunState::new(SOURCE_LOAD_ENDS_MS, prints_trace));
     run.note("world", format_args!("{plan:?}, {:?}", of_copy.mirror));
     report("mirroring_seeds", seed, &run, || {
@@ -133,16 +134,19 @@ impl MirrorPlan {
     /// The faults of the copy, and those between the clusters.
     fn draw_copy(&self, rng: &mut ChaCha12Rng) -> Plan {
         // At the lower rate the copy is behind when the stop is ordered.
-        let (refresh_ms, bytes_per_second) = (pick(rng, &[500, 5_000, 10_000]), pick(rng, &[4_000, i64::MAX]));
+        let refresh_ms = pick(rng, &[500, 5_000, 10_000]);
+        let bytes_per_second = pick(rng, &[4_000, i64::MAX]);
         let side = MirrorSide::Copy { refresh_ms, bytes_per_second };
         let mut plan = Plan::draw_side(rng, side, COPY_CALM_MS);
         plan.draw_episodes(rng, 4_000);
         // Its first broker carries out the stop.
-        let (target, down_ms) = (pick(rng, &[Target::Node(0), Target::Controller, Target::Leader]), 1_500);
+        let target = pick(rng, &[Target::Node(0), Target::Controller, Target::Leader]);
+        let down_ms = 1_500;
         let at = rng.random_range(23_000..33_000);
         plan.crash(rng, at, target, down_ms);
         for _ in 0..rng.random_range(0..6) {
-            let (one, other) = (pick(rng, &NODES[..SIZE]), pick(rng, &COPY_NODES));
+            let one = pick(rng, &NODES[..SIZE]);
+            let other = pick(rng, &COPY_NODES);
             let faults = [Fault::Cut(one, other), Fault::CutOneWay(one, other), Fault::Hold(one, other)];
             let at = rng.random_range(2_000..SOURCE_CALM_MS - 8_000);
             plan.faults.push((at, faults[rng.random_range(0..faults.len())].clone()));

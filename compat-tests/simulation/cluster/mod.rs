@@ -173,7 +173,9 @@ impl World {
         let node = |index| Rc::new(Node::new(index, &plan, cluster_id, rng.random(), store.clone()));
         let nodes: Vec<Rc<Node>> = (0..plan.roles.len()).map(node).collect();
         for node in &nodes {
-            let (run, node, plan) = (run.clone(), node.clone(), plan.clone());
+            let run = run.clone();
+            let node = node.clone();
+            let plan = plan.clone();
             sim.borrow_mut().host(node.name(), move || node::live(run.clone(), node.clone(), plan.clone(), seed));
         }
         let faults = plan.faults.iter().cloned().collect();
@@ -418,7 +420,8 @@ impl World {
         self.cluster.checker.borrow_mut().before_end(&self.cluster, node.index)?;
         self.sim().crash(node.name());
         node.forget_process();
-        let (disks, share) = (node.disks(), |count: usize, kept: u8| (count * usize::from(kept)).div_ceil(255));
+        let disks = node.disks();
+        let share = |count: usize, kept: u8| (count * usize::from(kept)).div_ceil(255);
         let unsynced = disks.unsynced();
         let seed = self.sim().elapsed().as_micros() as u64;
         disks.tear(share(unsynced.0, records_kept), share(unsynced.1, metadata_kept), seed);

@@ -176,7 +176,8 @@ impl MoveChecker {
         let is_own = now.is_reassigning() && !is_users(step.after, id, now);
         let asked = self.user_requests.iter().filter(|(tp, _)| *tp == (topic, id.partition));
         let asked: Vec<_> = asked.map(|(_, replicas)| replicas.clone()).collect();
-        let (from, to) = (if now.is_reassigning() { held(now) } else { target(was) }, target(now));
+        let from = if now.is_reassigning() { held(now) } else { target(was) };
+        let to = target(now);
         let is_cancelled = was.is_reassigning() && !now.is_reassigning() && sorted(&to) == sorted(&held(was));
         if (!is_own && asked.contains(&Some(to.clone()))) || (is_cancelled && asked.contains(&None)) {
             self.departures.retain(|(of, _)| *of != id);
@@ -199,7 +200,8 @@ impl MoveChecker {
     }
 
     fn check_move(&mut self, step: &Step<'_>, id: TopicIdPartition, from: &[BrokerId], to: &[BrokerId]) -> Verdict {
-        let (added, removed) = (without(to, from), without(from, to));
+        let added = without(to, from);
+        let removed = without(from, to);
         ensure(added.len() <= 1 && removed.len() <= added.len(), || "a move does not add one replica".into())?;
         let Some(&added) = added.first() else { return Ok(()) };
         let is_draining = |broker| [step.before, step.after].map(|image| draining(image).contains(&broker));

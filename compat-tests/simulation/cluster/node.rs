@@ -249,7 +249,8 @@ impl Node {
 pub async fn live(run: Rc<RunState>, node: Rc<Node>, plan: Rc<Plan>, seed: u64) -> turmoil::Result {
     node.life.set(node.life.get() + 1);
     run.count_start();
-    let (life, name) = (node.life.get(), node.name());
+    let life = node.life.get();
+    let name = node.name();
     // A crash may come with a wall clock that is set anew.
     let lot = seed ^ (u64::from(life) << 8) ^ (node.index as u64 + 1);
     let skew_ms = ChaCha12Rng::seed_from_u64(lot).random_range(-500..2_000);

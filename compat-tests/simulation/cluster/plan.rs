@@ -175,7 +175,8 @@ impl Plan {
             // By default a process has both roles, and a listener for clients only.
             ..Plan::draw_world(rng, vec![BROKER])
         };
-        let (broker, calm_from) = (NODES[0], plan.calm_from());
+        let broker = NODES[0];
+        let calm_from = plan.calm_from();
         let mut at = rng.random_range(200..4_000);
         while at + 1_000 < calm_from {
             let down_ms = rng.random_range(1..900);
@@ -285,7 +286,8 @@ impl Plan {
 
     /// The usual faults from `from_ms` until the load ends, with longer pauses between them than a cluster seed has.
     pub fn draw_episodes(&mut self, rng: &mut ChaCha12Rng, from_ms: u64) {
-        let (mut at, pause_max) = (from_ms + rng.random_range(0..4_000), pick(rng, &[4_000, 10_000, 25_000]));
+        let mut at = from_ms + rng.random_range(0..4_000);
+        let pause_max = pick(rng, &[4_000, 10_000, 25_000]);
         while at < self.calm_from() {
             self.draw_episode(rng, at);
             at += rng.random_range(100..pause_max);
@@ -342,7 +344,8 @@ impl Plan {
     }
 
     pub fn crash(&mut self, rng: &mut ChaCha12Rng, at: u64, target: Target, down_ms: u64) {
-        let (records_kept, metadata_kept) = (kept(rng), kept(rng));
+        let records_kept = kept(rng);
+        let metadata_kept = kept(rng);
         self.faults.push((at, Fault::Crash { target, records_kept, metadata_kept }));
         self.faults.push((at + down_ms, Fault::Restart));
     }
@@ -414,7 +417,8 @@ impl Plan {
 
     /// Something between one node and another, all others, or a client.
     fn draw_network(&mut self, rng: &mut ChaCha12Rng, at: u64, node: usize) {
-        let (name, until) = (self.names()[node], at + pick(rng, &[200, 1_500, 4_000, 8_000]));
+        let name = self.names()[node];
+        let until = at + pick(rng, &[200, 1_500, 4_000, 8_000]);
         let mut others = match rng.random_range(0..8) {
             0 => self.others(name, true),
             1 | 2 => self.others(name, false),
@@ -425,7 +429,8 @@ impl Plan {
             others.shuffle(rng);
             others.truncate(1);
         }
-        let (kind, outwards) = (rng.random_range(0..10), rng.random());
+        let kind = rng.random_range(0..10);
+        let outwards = rng.random();
         let slow = Duration::from_millis(rng.random_range(50..600));
         for other in others {
             let fault = match kind {

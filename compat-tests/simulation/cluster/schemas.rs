@@ -56,7 +56,8 @@ impl World {
         let acknowledged: Rc<RefCell<Acknowledged>> = Rc::default();
         for (index, host) in (0..).zip(HOSTS) {
             let writers = (0..WRITERS).filter(|number| number % 3 == index).map(|number| {
-                let (name, rng) = (format!("writer-{number}"), ChaCha12Rng::seed_from_u64(self.seed << 8 | number));
+                let name = format!("writer-{number}");
+                let rng = ChaCha12Rng::seed_from_u64(self.seed << 8 | number);
                 Writer { cluster: self.cluster.clone(), acknowledged: acknowledged.clone(), name, rng }.write()
             });
             let writers = join_all(writers.collect::<Vec<_>>());
@@ -101,7 +102,8 @@ impl Writer {
     }
 
     async fn follow_up(&self, brokers: &[usize], (subject, text): (String, String), answer: &Value) -> Verdict {
-        let (id, version) = (answer["id"].as_u64().ok_or("no id")?, answer["version"].as_u64().ok_or("no version")?);
+        let id = answer["id"].as_u64().ok_or("no id")?;
+        let version = answer["version"].as_u64().ok_or("no version")?;
         self.acknowledged.borrow_mut().note(&subject, version, id, &text)?;
         let paths = [format!("GET /schemas/ids/{id}"), format!("GET /subjects/{subject}/versions/{version}")];
         let reads = brokers.iter().flat_map(|node| paths.iter().map(move |path| (*node, path)));
@@ -135,10 +137,12 @@ async fn audit(cluster: Rc<Cluster>, acknowledged: Rc<RefCell<Acknowledged>>) ->
         };
         let mut all = acknowledged.borrow_mut();
         for one in &listed {
-            let (number, text) = (|name| one[name].as_u64().unwrap_or(0), |name| one[name].as_str().unwrap_or(""));
+            let number = |name| one[name].as_u64().unwrap_or(0);
+            let text = |name| one[name].as_str().unwrap_or("");
             all.note(text("subject"), number("version"), number("id"), text("schema"))?;
         }
-        let (has, due) = (listed.len(), all.versions.len());
+        let has = listed.len();
+        let due = all.versions.len();
         ensure(has == due, || format!("{} lists {has} of {due} versions", NODES[node]))?;
         ensure(all.texts.keys().copied().eq(1..=all.texts.len() as u64), || "the ids have a gap".into())?;
         let follows = |(subject, at): &(String, u64)| *at == 1 || all.versions.contains_key(&(subject.clone(), at - 1));
@@ -153,7 +157,8 @@ async fn ask(node: usize, request: &str, body: Option<Value>) -> Option<(u16, Va
     // In HTTP/1.1, a list of schemas would come in chunks.
     let head = format!("{request} HTTP/1.0\r\nhost: node\r\nconnection: close\r\ncontent-length: {}", body.len());
     let exchange = async {
-        let (mut stream, mut answer) = (TcpStream::connect((NODES[node], PORT)).await.ok()?, String::new());
+        let mut stream = TcpStream::connect((NODES[node], PORT)).await.ok()?;
+        let mut answer = String::new();
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.ok()?;
         stream.read_to_string(&mut answer).await.ok()?;
         Some((answer.get(9..12)?.parse().ok()?, serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?))

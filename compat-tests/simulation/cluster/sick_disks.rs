@@ -73,7 +73,8 @@ pub fn run_sick_disks(seed: u64, prints_trace: bool) -> Result<Report, BrokenInv
     let plan = Plan::draw_large(&mut rng, vec![BOTH; 3], 0);
     let plan = Plan { has_sick_disks: true, fetch_timeout_ms: FETCH_TIMEOUT_MS, ..plan };
     let plan = Plan { latency_max: plan.latency_max.min(Duration::from_millis(10)), ..plan };
-    let (run, acknowledged) = (Rc::new(RunState::new(0, prints_trace)), Rc::new(Acknowledged::default()));
+    let run = Rc::new(RunState::new(0, prints_trace));
+    let acknowledged = Rc::new(Acknowledged::default());
     let played = report("sick_disk_seeds", seed, &run, || {
         let world = World::new(seed, plan, run.clone(), ChaCha12Rng::seed_from_u64(rng.random()));
         SickWorld { world, rng, acknowledged: acknowledged.clone() }.play()
@@ -94,7 +95,8 @@ impl World {
             configs: settings.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect(),
             ..NewTopic::default()
         });
-        let (new, count) = (new.collect(), topics.iter().map(|topic| topic.1 as usize).sum::<usize>());
+        let new = new.collect();
+        let count = topics.iter().map(|topic| topic.1 as usize).sum::<usize>();
         self.sim().client("operator", async move {
             let created = services.metadata.create_topics(new, false, MutationQuota::default()).await;
             let all = created.and_then(|created| created.into_iter().collect::<Result<Vec<_>, _>>());
@@ -206,7 +208,8 @@ impl SickWorld {
 
     /// Damages one node or two, and often disturbs the repair.
     fn damage(&mut self, node: usize) -> Verdict {
-        let (other, disturbance) = ((node + 1) % 3, self.rng.random_range(0..6));
+        let other = (node + 1) % 3;
+        let disturbance = self.rng.random_range(0..6);
         // A value file that is damaged before its rows are flushed fails startup, and a simulated disk is not set aside.
         let folder = if disturbance == 0 { "sealed" } else { pick(&mut self.rng, &["sealed", "values"]) };
         self.damage_files(node, folder);
@@ -238,7 +241,8 @@ impl SickWorld {
     }
 
     fn damage_files(&mut self, node: usize, folder: &str) {
-        let (disks, is_chosen) = (self.world.cluster.nodes[node].disks(), |path: &Path| path.starts_with(folder));
+        let disks = self.world.cluster.nodes[node].disks();
+        let is_chosen = |path: &Path| path.starts_with(folder);
         for _ in 0..self.rng.random_range(1..6) {
             let Some(path) = DiskFaults(&disks.records).flip_among(self.rng.random(), &is_chosen) else { return };
             let is_removed = folder == "sealed" && self.rng.random_bool(0.15);
@@ -287,7 +291,8 @@ impl Acknowledged {
     /// A replica has every acknowledged record, unless compaction has left a later one with its key.
     fn check(&self, tp: TopicPartition, replica: &Partition) -> Verdict {
         let end = replica.offsets_if_any().ok_or("it has no log")?.log_end;
-        let (mut stored, mut latest) = (BTreeMap::new(), BTreeMap::new());
+        let mut stored = BTreeMap::new();
+        let mut latest = BTreeMap::new();
         for batch in read(replica, 0, end).unwrap_or_default() {
             let base = BatchHeader::parse(&batch).map_err(|why| why.to_string())?.base_offset;
             if let Some(record) = ottla::records::records(&batch).map_err(|why| why.to_string())?.pop() {

@@ -157,7 +157,8 @@ impl Plan {
     fn draw_tiering(rng: &mut ChaCha12Rng) -> Plan {
         let roles = if rng.random_bool(0.6) { vec![BOTH; 3] } else { vec![BOTH, BOTH, BOTH, BROKER] };
         let tier = TierPlan::draw(rng, roles.len());
-        let (tick, snapshot_log_bytes) = (Duration::from_millis(10), pick(rng, &[20_000, 1 << 20]));
+        let tick = Duration::from_millis(10);
+        let snapshot_log_bytes = pick(rng, &[20_000, 1 << 20]);
         let large = Plan::draw_large(rng, roles, LOAD_MS);
         let mut plan = Plan { tier: Some(tier), tick, snapshot_log_bytes, leisure: 2, ..large };
         plan.draw_episodes(rng, 2_000);
@@ -204,9 +205,11 @@ impl TieredPartition {
     pub fn at_leader(cluster: &Cluster, tp: TopicPartition) -> Option<TieredPartition> {
         let image = cluster.checker.borrow().newest();
         let topic = image.topics.by_name(tp.0)?;
-        let (registration, id) = (topic.partition(tp.1)?, TopicIdPartition { topic: topic.id, partition: tp.1 });
+        let registration = topic.partition(tp.1)?;
+        let id = TopicIdPartition { topic: topic.id, partition: tp.1 };
         let node = usize::try_from(registration.leader?.0 - 1).ok()?;
-        let (leader_epoch, tier_end) = (registration.leader_epoch, image.tier.tiered(id).map_or(0, |log| log.end));
+        let leader_epoch = registration.leader_epoch;
+        let tier_end = image.tier.tiered(id).map_or(0, |log| log.end);
         let deleted = cluster.tier_checker().log(id).map_or(0, |log| log.deleted);
         let leader =
             TieredPartition { tp, id, node, leader_epoch, local_start: 0, high_watermark: 0, tier_end, deleted };

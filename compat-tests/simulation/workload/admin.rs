@@ -41,7 +41,9 @@ pub async fn run(mut client: Client) {
         }
     }
     // Names are used again once their topics are gone for certain.
-    let (mut made, mut side, mut free) = (0, Vec::new(), Vec::new());
+    let mut made = 0;
+    let mut side = Vec::new();
+    let mut free = Vec::new();
     let is_single = client.cluster.is_single();
     while client.run.is_loading() {
         match client.rng.random_range(0..100) {

@@ -62,7 +62,8 @@ pub async fn run(mut client: Client, group: &'static str, assigns: Assigns) {
         if !has_coordinator {
             let any = member.client.any_broker();
             if let Some(node) = committer::find_coordinator(&mut member.client, any, group).await {
-                (member.coordinator, has_coordinator) = (node, true);
+                member.coordinator = node;
+                has_coordinator = true;
             }
         } else {
             match member.client.rng.random_range(0..100) {
@@ -88,7 +89,8 @@ impl Member {
     /// It vanishes, and comes back as another member.
     fn begin_anew(&mut self) {
         self.own(BTreeSet::new(), 0);
-        (self.id, self.epoch) = (new_id(&mut self.client), JOINS);
+        self.id = new_id(&mut self.client);
+        self.epoch = JOINS;
     }
 
     /// Has exactly these partitions from now on.

@@ -37,7 +37,8 @@ impl Description {
     /// Holds what was written down before a restart against what was written down after it.
     pub fn compare(&self, after: &Description) -> Result<(), String> {
         for name in self.facts.keys().chain(after.facts.keys()) {
-            let (before, after) = (self.facts.get(name), after.facts.get(name));
+            let before = self.facts.get(name);
+            let after = after.facts.get(name);
             if before != after {
                 return Err(format!("{name} was {before:?} before the restart and {after:?} after it"));
             }
@@ -104,7 +105,8 @@ impl Auditor {
                 continue;
             }
             committer::check(&self.client, group, sent, &fetched);
-            let (state, members) = (described.group_state, described.members.len());
+            let state = described.group_state;
+            let members = described.members.len();
             self.fact(format!("group {group}"), format!("{state} {} {members}", described.protocol_type));
             for topic in fetched.groups.into_iter().flat_map(|group| group.topics) {
                 for partition in topic.partitions {
@@ -167,7 +169,8 @@ impl Auditor {
     /// have more than another.
     async fn describe_log(&mut self, tp: TopicPartition) -> Option<()> {
         let name = format!("{}-{}", tp.0, tp.1);
-        let (start, end) = (self.offset_of(tp, -2).await?, self.offset_of(tp, -1).await?);
+        let start = self.offset_of(tp, -2).await?;
+        let end = self.offset_of(tp, -1).await?;
         note!(self.client, "{name} starts at {start}");
         self.fact(format!("end of {name}"), end.to_string());
         let mut certain_from = self.client.run.checkers().log(tp).delete_asked();
@@ -178,7 +181,8 @@ impl Auditor {
         }
         let mut bytes = DefaultHasher::new();
         let mut read: BTreeMap<i64, Bytes> = BTreeMap::new();
-        let (mut next, mut attempts) = (start, 0);
+        let mut next = start;
+        let mut attempts = 0;
         while next < end {
             attempts += 1;
             if attempts > ATTEMPTS || self.client.run.broken().is_some() {

@@ -104,7 +104,8 @@ impl Consumer {
 
     /// Fetches one partition and returns where to go on.
     async fn fetch(&mut self, node: usize, tp: TopicPartition, from: i64) -> i64 {
-        let (known, rng) = (self.client.leader_epoch(tp), &mut self.client.rng);
+        let known = self.client.leader_epoch(tp);
+        let rng = &mut self.client.rng;
         let how = FetchHow {
             wait_ms: rng.random_range(0..300),
             bytes_max: [1, 400, 5_000, 200_000][rng.random_range(0..4)],
@@ -118,7 +119,8 @@ impl Consumer {
                 _ => known + 1,
             },
         };
-        let (replica, mut floor) = (self.client.cluster.replica(node, tp), self.client.floor(tp));
+        let replica = self.client.cluster.replica(node, tp);
+        let mut floor = self.client.floor(tp);
         let epoch = || replica.upgrade().and_then(|replica| replica.epoch());
         let epoch_then = epoch();
         let topic = self.client.named(tp.0);
@@ -144,7 +146,8 @@ impl Consumer {
         if !self.client.cluster.is_single() {
             floor = *self.said(node, tp);
         }
-        let (high_watermark, log_start) = (partition.high_watermark, partition.log_start_offset);
+        let high_watermark = partition.high_watermark;
+        let log_start = partition.log_start_offset;
         match check(&self.client, tp, FetchAsked { from, floor, alone: true }, partition) {
             Ok(Some(next)) => {
                 let said = self.said(node, tp);

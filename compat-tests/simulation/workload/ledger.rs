@@ -54,7 +54,8 @@ pub async fn audit(client: &mut Client) -> Option<usize> {
     }
     let mut found = BTreeMap::new();
     for (_, partition) in ledger_partitions() {
-        let (mut next, mut attempts) = (0, 0);
+        let mut next = 0;
+        let mut attempts = 0;
         loop {
             attempts += 1;
             if attempts > ATTEMPTS || client.run.broken().is_some() {
@@ -137,7 +138,8 @@ fn committed(data: PartitionData, from: i64) -> Result<CommittedRead, String> {
         data.aborted_transactions.iter().flatten().map(|gone| (gone.first_offset, gone.producer_id.0)).collect();
     let mut skipped = BTreeSet::new();
     let mut bytes = data.records.unwrap_or_default();
-    let (mut records, mut next) = (Vec::new(), from);
+    let mut records = Vec::new();
+    let mut next = from;
     while !bytes.is_empty() {
         let batch = RecordBatchDecoder::decode(&mut bytes).map_err(|error| format!("ledger: {error}"))?;
         for record in batch.records {
@@ -154,7 +156,8 @@ fn committed(data: PartitionData, from: i64) -> Result<CommittedRead, String> {
             }
         }
     }
-    let (last_stable, high_watermark) = (data.last_stable_offset, data.high_watermark);
+    let last_stable = data.last_stable_offset;
+    let high_watermark = data.high_watermark;
     if next > from && next > last_stable {
         return Err(format!("ledger: a read up to {next} with the last stable offset {last_stable}"));
     }

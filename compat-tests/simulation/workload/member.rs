@@ -64,7 +64,8 @@ impl Member {
 
     /// Joins and syncs.
     async fn enter(&mut self) -> Option<Membership> {
-        let (group, coordinator) = (self.group, self.coordinator);
+        let group = self.group;
+        let coordinator = self.coordinator;
         let certain = self.client.run.checkers().groups.synced_generation(group);
         let epoch = self.client.cluster.coordinator_epoch(coordinator, group);
         let protocol = JoinGroupRequestProtocol::default().with_name(text(PROTOCOL)).with_metadata(subscription());
@@ -97,7 +98,8 @@ impl Member {
 
     /// True if the assignment was handed out.
     async fn sync(&mut self, joined: &JoinGroupResponse) -> bool {
-        let (group, generation) = (self.group, joined.generation_id);
+        let group = self.group;
+        let generation = joined.generation_id;
         let mut assignments = Vec::new();
         if joined.leader == joined.member_id {
             for member in &joined.members {

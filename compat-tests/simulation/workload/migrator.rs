@@ -61,7 +61,8 @@ pub async fn play_host(migration: Rc<Migration>, host: usize) -> turmoil::Result
 /// Runs until the clients have moved.
 pub async fn run(migration: Rc<Migration>) -> turmoil::Result {
     let env = Env::simulated(migration.seed, WALL_START_MS, Arc::new(SimulatedNet));
-    let (has_native, migrator) = (migration.plan.has_native, Migrator { migration, env });
+    let has_native = migration.plan.has_native;
+    let migrator = Migrator { migration, env };
     migrator.create_topics().await;
     let producer = if has_native { migrator.producer_of_copy().await } else { 0 };
     Box::pin(join4(migrator.mirror(), migrator.write_fragile(producer), migrator.intrude(), migrator.elect())).await;
@@ -93,7 +94,8 @@ impl Migrator {
     async fn producer_of_copy(&self) -> i64 {
         let mut client = self.client(&self.migration.copy, "native");
         loop {
-            let (node, request) = (client.any_broker(), InitProducerIdRequest::default().with_transactional_id(None));
+            let node = client.any_broker();
+            let request = InitProducerIdRequest::default().with_transactional_id(None);
             match client.ask(node, version::INIT_PRODUCER_ID, request).await {
                 Some(answer) if answer.error_code == code::NONE => return answer.producer_id.0,
                 _ => client.rest(20).await,
@@ -103,7 +105,8 @@ impl Migrator {
 
     /// Gives the orders, until the topics are stopped.
     async fn mirror(&self) {
-        let (migration, copy) = (&self.migration, self.kafka_client(&self.migration.copy));
+        let migration = &self.migration;
+        let copy = self.kafka_client(&self.migration.copy);
         tokio::time::sleep(Duration::from_millis(migration.plan.starts_ms)).await;
         let all = TopicPatterns { include: vec![".*".into()], exclude: Vec::new() };
         for action in [MirrorAction::Create(self.source()), MirrorAction::Start(all.clone())] {
@@ -111,7 +114,8 @@ impl Migrator {
                 tokio::time::sleep(PAUSE).await;
             }
         }
-        let (mut has_committed, mut is_ordered) = (false, false);
+        let mut has_committed = false;
+        let mut is_ordered = false;
         while !self.is_stopped() {
             tokio::time::sleep(PAUSE).await;
             let Some(notes) = migration.notes() else { continue };
@@ -138,7 +142,8 @@ impl Migrator {
     /// A consumer commits as it closes, so that only the stop can copy this offset.
     async fn commit_last(&self) {
         let mut client = self.client(&self.migration.source, "closer");
-        let (any, tp) = (client.any_broker(), client.any_partition());
+        let any = client.any_broker();
+        let tp = client.any_partition();
         let Some(coordinator) = find_coordinator(&mut client, any, GROUP).await else { return };
         commit(&mut client, GROUP, tp, &Membership { coordinator, generation: -1, member_id: String::new() }).await;
     }
@@ -164,7 +169,8 @@ impl Migrator {
 
     /// Each batch begins a new epoch of its producer, so it fits whatever the source has lost.
     async fn write_fragile(&self, producer: i64) {
-        let (source, mut epoch) = (self.kafka_client(&self.migration.source), 0);
+        let source = self.kafka_client(&self.migration.source);
+        let mut epoch = 0;
         while self.migration.source.run.is_loading() {
             epoch += 1;
             let written = source.produce(FRAGILE, 0, self.batch(producer, epoch)).await;
@@ -177,7 +183,8 @@ impl Migrator {
 
     /// Tries to write to the copy until the stop.
     async fn intrude(&self) {
-        let (cluster, copy) = (&self.migration.copy, self.kafka_client(&self.migration.copy));
+        let cluster = &self.migration.copy;
+        let copy = self.kafka_client(&self.migration.copy);
         while !self.is_stopped() {
             let batch = crate::requests::batch(self.env.wall_ms(), None, &[Bytes::from_static(b"intruder")]);
             if let Ok(offset) = copy.produce(FRAGILE, 0, batch).await {
@@ -192,7 +199,8 @@ impl Migrator {
     /// Has the replicas of a partition at the source lead in turn, once the mirror has it.
     async fn elect(&self) {
         wait_until(|| self.migration.notes().is_some()).await;
-        let (mut client, mut replicas) = (self.client(&self.migration.source, "elector"), [1, 2, 3].map(BrokerId));
+        let mut client = self.client(&self.migration.source, "elector");
+        let mut replicas = [1, 2, 3].map(BrokerId);
         for _ in 0..ELECTIONS {
             if !(self.migration.plan.elects_often && client.run.is_loading()) {
                 return;
@@ -237,12 +245,14 @@ impl Migrator {
     }
 
     async fn check_group(&self) -> Verdict {
-        let (cluster, copy) = (&self.migration.copy, self.kafka_client(&self.migration.copy));
+        let cluster = &self.migration.copy;
+        let copy = self.kafka_client(&self.migration.copy);
         let offsets = copy.with_retries(RetryPolicy::DEFAULT).group_offsets(GROUP).await?;
         let mut checker = cluster.checker.borrow_mut();
         checker.check_nodes(cluster, true)?;
         checked_partitions().try_for_each(|tp| {
-            let (offset, end) = (offsets.get(&PartitionName::new(tp.0, tp.1)), checker.committed_end(tp));
+            let offset = offsets.get(&PartitionName::new(tp.0, tp.1));
+            let end = checker.committed_end(tp);
             ensure(offset <= Some(&end), || format!("{GROUP} is at {offset:?} in {tp:?}, which ends at {end}"))
         })
     }

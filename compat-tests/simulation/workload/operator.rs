@@ -79,7 +79,8 @@ impl Operator {
         let has_internal =
             ["__consumer_offsets", "__transaction_state"].map(|name| image.topics.by_name(name).is_some());
         let takers = Some(takers(&image)).filter(|takers| takers.len() > if has_internal == [true; 2] { 2 } else { 3 });
-        let (taker, drained) = (takers.and_then(|all| all.choose(rng).copied()), draining(&image).choose(rng).copied());
+        let taker = takers.and_then(|all| all.choose(rng).copied());
+        let drained = draining(&image).choose(rng).copied();
         let has_runs = self.plan.balances != Balances::Never;
         let is_rare = self.plan.balances == Balances::Continuously && rng.random_bool(0.8);
         match (rng.random_range(0..100), taker, drained) {
@@ -143,7 +144,8 @@ impl Operator {
     /// Moves a partition to any brokers, also to those that are down or draining. Its replication factor stays.
     /// If the `taker` is among them, it is drained at once: the controller plans while the reassignment runs.
     async fn reassign(&mut self, taker: Option<BrokerId>) {
-        let (image, rng) = (self.client.cluster.checker.borrow().newest(), &mut self.client.rng);
+        let image = self.client.cluster.checker.borrow().newest();
+        let rng = &mut self.client.rng;
         let Some((topic, assignment)) = self.plan.topics.choose(rng) else { return };
         let index = rng.random_range(0..assignment.len() as i32);
         let Some(partition) = image.topics.by_name(topic).and_then(|topic| topic.partition(index)) else { return };

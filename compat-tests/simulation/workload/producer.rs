@@ -281,7 +281,8 @@ impl IdempotentProducer {
     async fn exchange(&mut self, node: usize, tp: TopicPartition, batches: &[Batch]) -> Vec<Answer> {
         let topic = self.producer.client.named(tp.0);
         let connection = self.producer.client.connection(node);
-        let (mut sent, mut answers) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
+        let mut answers = Vec::new();
         for batch in batches {
             let request = requests::produce(topic, tp.1, -1, batch.bytes.clone());
             match connection.send(topic.produce_version(), &request, TIMEOUT).await {
@@ -325,7 +326,8 @@ impl IdempotentProducer {
     /// Everything is answered in the end.
     async fn drain(&mut self) {
         let Client { run, cluster, .. } = &self.producer.client;
-        let (run, cluster) = (run.clone(), cluster.clone());
+        let run = run.clone();
+        let cluster = cluster.clone();
         let limit_ms = run.now_ms() + if cluster.is_single() { SINGLE_BROKER_DRAIN_MS } else { DRAIN_MS / 2 };
         while self.id >= 0 && run.broken().is_none() {
             let Some((&tp, _)) = self.sequences.iter().find(|(_, sequence)| !sequence.pending.is_empty()) else {

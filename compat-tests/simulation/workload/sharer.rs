@@ -45,7 +45,9 @@ pub async fn run(mut client: Client, group: &'static str) {
         return;
     }
     let id = format!("{}-{}", client.name, client.rng.random::<u32>());
-    let (coordinator, assigned, sessions) = (None, Vec::new(), BTreeMap::new());
+    let coordinator = None;
+    let assigned = Vec::new();
+    let sessions = BTreeMap::new();
     let mut sharer = Sharer { client, group, id, epoch: 0, coordinator, assigned, sessions, fetched_ms: 0 };
     while sharer.client.run.is_loading() {
         sharer.heartbeat().await;

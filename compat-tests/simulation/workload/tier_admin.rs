@@ -51,7 +51,8 @@ pub async fn switch(mut client: Client, plan: TierPlan) {
     while client.run.now_ms() < at_ms || client.run.checkers().topics.known(topic).is_none() {
         client.rest(50).await;
     }
-    let (off, on) = (("remote.storage.enable", "false"), ("remote.storage.enable", "true"));
+    let off = ("remote.storage.enable", "false");
+    let on = ("remote.storage.enable", "true");
     let steps: &[&[(&str, &str)]] = match how {
         TierSwitch::FetchBack => {
             &[&[("ottla.tier.fetch.back", "true")], &[off], &[("ottla.tier.fetch.back", "false"), on]]
@@ -116,15 +117,18 @@ async fn probe_once(client: &mut Client, tp: TopicPartition) -> Result<(), Strin
 
 /// Writes one record. Returns the error code, if there is an answer.
 async fn produce(client: &mut Client, partition: &TieredPartition) -> Option<i16> {
-    let (tp, now_ms) = (partition.tp, client.wall_ms());
-    let (key, padding) = ([client.rng.random_range(b'a'..b'i')], "x".repeat(client.rng.random_range(0..600)));
+    let tp = partition.tp;
+    let now_ms = client.wall_ms();
+    let key = [client.rng.random_range(b'a'..b'i')];
+    let padding = "x".repeat(client.rng.random_range(0..600));
     let mut batch = BatchBuilder::new(now_ms);
     batch.push(now_ms, Some(&key), Some(format!("{now_ms}.{padding}").as_bytes()), &[]);
     let topic = Named { name: tp.0, id: partition.id.topic.into(), by_id: true };
     let request = requests::produce(topic, tp.1, -1, batch.build());
     let answer = client.ask(partition.node, topic.produce_version(), request).await?;
     let answer = answer.responses.into_iter().next()?.partition_responses.into_iter().next()?;
-    let (base, code) = (answer.base_offset, answer.error_code);
+    let base = answer.base_offset;
+    let code = answer.error_code;
     note!(client, "{tp:?} at {} has a record at {base}: error {code}", client.host(partition.node));
     let own = [code::NONE, code::REQUEST_TIMED_OUT, code::NOT_ENOUGH_REPLICAS, code::NOT_ENOUGH_AFTER_APPEND];
     client.expect("a plain batch", code, &[&NOT_LEADING[..], &own].concat());
@@ -170,7 +174,8 @@ async fn make_again(client: &mut Client, plan: &TierPlan) {
 async fn delete_records(client: &mut Client) {
     let tp = *[(TOPICS[0].0, 0), (TOPICS[1].0, 0), (LEDGER.0, 0)].choose(&mut client.rng).expect("a partition");
     let Some(partition) = TieredPartition::at_leader(&client.cluster, tp) else { return };
-    let (cluster, end) = (client.cluster.clone(), partition.high_watermark);
+    let cluster = client.cluster.clone();
+    let end = partition.high_watermark;
     let before = if client.rng.random_bool(0.2) { end } else { client.rng.random_range(0..=end / 2) };
     client.judge(cluster.checker.borrow_mut().check_nodes(&cluster, true));
     client.judge(cluster.tier_checker().check(&cluster, true));

@@ -59,7 +59,8 @@ pub async fn run(mut client: Client, isolation: i8) {
 /// Reads every partition from its start to its end.
 pub async fn audit(mut client: Client) -> turmoil::Result {
     for tp in tiered_partitions() {
-        let (mut position, mut moved_ms) = (None, client.run.now_ms());
+        let mut position = None;
+        let mut moved_ms = client.run.now_ms();
         while let Some(partition) = TieredPartition::at_leader(&client.cluster, tp) {
             let from = match position {
                 Some(from) if from >= partition.high_watermark => break,
@@ -82,7 +83,8 @@ pub async fn audit(mut client: Client) -> turmoil::Result {
 
 /// While the bucket is away, a fetch from the tier is answered, and local records are read.
 pub async fn probe(client: &mut Client, partition: &TieredPartition) -> Result<(), String> {
-    let (tp, start) = (partition.tp, earliest(client, partition).await.unwrap_or(0));
+    let tp = partition.tp;
+    let start = earliest(client, partition).await.unwrap_or(0);
     let answer = fetch(client, partition, start, 0).await;
     ensure(answer.is_some(), || format!("{tp:?}: without the bucket, a fetch from {start} is not answered"))?;
     let last = partition.high_watermark - 1;
@@ -94,13 +96,15 @@ pub async fn probe(client: &mut Client, partition: &TieredPartition) -> Result<(
 
 /// The offset to go on with, or the error; `None` if there is no answer.
 async fn fetch(client: &mut Client, partition: &TieredPartition, from: i64, isolation: i8) -> Option<Result<i64, i16>> {
-    let (tp, node) = (partition.tp, partition.node);
+    let tp = partition.tp;
+    let node = partition.node;
     let topic = Named { name: tp.0, id: partition.id.topic.into(), by_id: tp.0 == REMADE || client.rng.random() };
     let bytes_max = if client.run.is_loading() { client.rng.random_range(1..20_000) } else { 1 << 20 };
     let how = FetchHow { wait_ms: 50, bytes_max, isolation, session: (0, -1), leader_epoch: -1 };
     let answer = client.ask(node, topic.fetch_version(), requests::fetch(how, &[(topic, tp.1, from)])).await?;
     let data = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
-    let (error, start) = (data.error_code, data.log_start_offset);
+    let error = data.error_code;
+    let start = data.log_start_offset;
     let outcome = match error {
         code::NONE => judge(client, partition, |log| read(log, partition, (from, isolation), &data)).map(Ok),
         code::OFFSET_OUT_OF_RANGE => {
@@ -159,7 +163,8 @@ async fn look_up(client: &mut Client, partition: &TieredPartition) {
 
 /// ListOffsets, which names its topic: the answer counts only if the name still means the same one.
 async fn list(client: &mut Client, partition: &TieredPartition, timestamp: i64) -> Option<i64> {
-    let (tp, node) = (partition.tp, partition.node);
+    let tp = partition.tp;
+    let node = partition.node;
     let answer = client.ask(node, version::LIST_OFFSETS, requests::list_offsets(tp, timestamp)).await?;
     let found = answer.topics.into_iter().next()?.partitions.into_iter().next()?;
     note!(client, "{tp:?} at {} has {timestamp} at {}: error {}", client.host(node), found.offset, found.error_code);
@@ -175,7 +180,8 @@ fn judge<T>(
     check: impl FnOnce(&mut CommittedLog) -> Result<T, String>,
 ) -> Option<T> {
     let cluster = &client.cluster;
-    let (mut checker, tp) = (cluster.tier_checker(), partition.tp);
+    let mut checker = cluster.tier_checker();
+    let tp = partition.tp;
     client.judge(checker.check(cluster, true));
     if tp.0 == FRAGILE && !partition.still_leads(cluster) {
         return None;

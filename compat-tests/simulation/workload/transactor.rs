@@ -52,7 +52,8 @@ enum Fate {
 
 /// Runs until the load is over.
 pub async fn run(client: Client, id: &'static str) {
-    let (identity, sequences) = ((-1, -1), [0; LEDGER.1 as usize]);
+    let identity = (-1, -1);
+    let sequences = [0; LEDGER.1 as usize];
     let mut transactor =
         Transactor { client, id, coordinator: 0, identity, sequences, keeps_epoch: false, is_unsure: false };
     while transactor.client.run.is_loading() {

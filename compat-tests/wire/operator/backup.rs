@@ -57,7 +57,8 @@ fn a_backup_under_load_has_everything_acknowledged_before_it() {
         commit(&mut client, "group", &topic, 40 + round as i64);
         let ends: Vec<i64> = (0..2).map(|partition| client.offset_at(&topic, partition, -1).1).collect();
         let mut arguments = vec!["backup", "--data-dir"];
-        let (data, name) = (at("data"), at(&format!("backup-{round}")));
+        let data = at("data");
+        let name = at(&format!("backup-{round}"));
         arguments.push(&data);
         if option != "--" {
             arguments.push(option);
@@ -75,7 +76,8 @@ fn a_backup_under_load_has_everything_acknowledged_before_it() {
     broker.kill();
 
     for (round, ends) in before.iter().enumerate() {
-        let (backup, restored) = (at(&format!("backup-{round}")), at(&format!("restored-{round}")));
+        let backup = at(&format!("backup-{round}"));
+        let restored = at(&format!("restored-{round}"));
         let verified = run(&["verify", &backup]);
         assert_eq!(verified.status.code(), Some(0), "{}{}", text(&verified.stdout), text(&verified.stderr));
         let done = run(&["restore", &backup, &restored]);
@@ -121,7 +123,8 @@ fn copies_are_closed_to_other_users() {
         fs::set_permissions(at(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
     for (kind, options) in [("new", &[][..]), ("made", &["--copy"])] {
-        let (backup, restored) = (at(&format!("backup-{kind}")), at(&format!("restored-{kind}")));
+        let backup = at(&format!("backup-{kind}"));
+        let restored = at(&format!("restored-{kind}"));
         succeeds(&[&["backup", "--data-dir", &at("data"), &backup], options].concat());
         assert_eq!(open_to_others(backup.as_ref()), Vec::<PathBuf>::new());
         // As an earlier release left it.
@@ -153,7 +156,8 @@ fn a_new_volume_counts_as_empty() {
 #[cfg(target_os = "linux")]
 fn a_backup_that_only_the_broker_sees_is_a_failure() {
     let root = tempfile::tempdir().unwrap();
-    let (data, backup) = (root.path().join("data"), root.path().join("backup"));
+    let data = root.path().join("data");
+    let backup = root.path().join("backup");
     let broker = Broker::start(&data);
     // As with a private /tmp, this path leads somewhere in the broker's process alone.
     let private = format!("/proc/self/task/{}/root{}", broker.process_id(), backup.display());

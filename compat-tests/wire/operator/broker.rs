@@ -60,7 +60,8 @@ impl Broker {
         }
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
         let mut lines = BufReader::new(process.stdout.take().expect("a pipe")).lines();
-        let (mut address, mut serves) = (None, false);
+        let mut address = None;
+        let mut serves = false;
         for line in lines.by_ref() {
             let line = line.expect("text");
             if let Some((_, rest)) = line.split_once("listener PLAINTEXT on ") {

@@ -141,13 +141,15 @@ fn every_accident_is_survived_and_can_be_undone() {
     let accidents = std::env::var("OTTLA_ACCIDENTS").ok().and_then(|count| count.parse().ok()).unwrap_or(60);
     let stored = Stored::new();
     let mut random = StdRng::seed_from_u64(14);
-    let (mut served, mut refused) = (0, 0);
+    let mut served = 0;
+    let mut refused = 0;
     for _ in 0..accidents {
         let scene = stored.scene();
         let mut order = NAMES;
         order.shuffle(&mut random);
         let name = NAMES[random.random_range(0..NAMES.len())];
-        let (place, aside) = (scene.path().join(name), scene.path().join("aside"));
+        let place = scene.path().join(name);
+        let aside = scene.path().join("aside");
         let home = scene.path().join(NAMES[0]).join("metadata");
         let mut undone = place.clone();
         let accident = match random.random_range(0..6) {

@@ -47,8 +47,8 @@ fn what_is_no_broker_is_said() {
 #[test]
 fn a_listener_with_tls_and_sasl_is_probed_with_a_properties_file() {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-    let (root, samples) =
-        (tempfile::tempdir().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../src/security/samples"));
+    let root = tempfile::tempdir().unwrap();
+    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../src/security/samples");
     let trust = format!("ssl.truststore.location={samples}/ca.pem");
     let settings = [
         // The listener keeps the name by which its address is found.
@@ -63,7 +63,8 @@ fn a_listener_with_tls_and_sasl_is_probed_with_a_properties_file() {
         &trust,
     ];
     let broker = Broker::with(&root.path().join("data"), &settings);
-    let (address, file) = (broker.address().to_string(), root.path().join("client.properties"));
+    let address = broker.address().to_string();
+    let file = root.path().join("client.properties");
     let doctor = |password: &str| {
         let login = format!("sasl.mechanism=PLAIN\nsasl.jaas.config={MODULE} username=a password={password};");
         let properties = format!("security.protocol=SASL_SSL\nssl.truststore.type=PEM\n{trust}\n{login}\n");

@@ -56,7 +56,8 @@ fn secrets_of_the_metadata_are_hidden() {
         ("some.plugin.token", "hunter2"),
     ];
     let root = tempfile::tempdir().unwrap();
-    let (data, file) = (root.path().join("data"), root.path().join("server.properties"));
+    let data = root.path().join("data");
+    let file = root.path().join("server.properties");
     std::fs::write(&file, format!("node.id=1\nlog.dirs={}\n", data.display())).unwrap();
     let user = "SCRAM-SHA-256=[name=alice,password=hunter2]";
     let id = "5L6g3nShT-eMCtK--X86sw";

@@ -136,7 +136,8 @@ impl Fixture {
 
     /// A data directory: a copy of the folder, or what `ottla restore` makes of it.
     fn unpack(&self) -> TempDir {
-        let (folder, directory) = (folders().join(self.name), tempfile::tempdir().expect("a directory"));
+        let folder = folders().join(self.name);
+        let directory = tempfile::tempdir().expect("a directory");
         if folder.join("backup.json").exists() {
             let restored = run(&["restore", utf8(&folder), utf8(directory.path())]);
             assert!(restored.status.success(), "{}", text(&restored.stderr));
@@ -304,7 +305,8 @@ fn compacted_records() -> BTreeMap<i64, String> {
 
 /// Everything that [`fill`] stored is there, and as many batches of [`append`] as `appended` says.
 fn check(client: &mut Client, appended: usize) {
-    let (plain, compacted) = (client.known("plain"), client.known("compacted"));
+    let plain = client.known("plain");
+    let compacted = client.known("compacted");
     assert_eq!(client.describe("gone").error_code, code::UNKNOWN_TOPIC_OR_PARTITION);
     let values: Vec<String> = read(client, &plain, 0, 0).into_values().collect();
     let filled = CODECS.iter().flat_map(|(_, name)| [*name, "x"]).map(str::to_owned);

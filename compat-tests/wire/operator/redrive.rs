@@ -48,8 +48,10 @@ fn stored(client: &mut Client, topic: &Topic, partition: i32) -> Vec<(String, St
 fn letters_go_back_once() {
     let root = tempfile::tempdir().unwrap();
     let broker = Broker::start(root.path());
-    let (mut client, address) = (broker.client(), broker.address().to_string());
-    let (orders, dead) = (client.topic("orders", 2, &[]), client.topic("dead", 1, &[]));
+    let mut client = broker.client();
+    let address = broker.address().to_string();
+    let orders = client.topic("orders", 2, &[]);
+    let dead = client.topic("dead", 1, &[]);
     client.append(&dead, 0, letters(30));
     let redrive = |more: &[&str]| {
         let output = run(&[&["redrive", "--bootstrap-server", &address, "--topic", "dead"], more].concat());
@@ -122,7 +124,8 @@ impl Queue {
         let root = tempfile::tempdir().unwrap();
         let broker = Broker::with(root.path(), &["transaction.state.log.num.partitions=1"]);
         let mut client = broker.client();
-        let (orders, dead) = (client.topic("orders", 4, &[]), client.topic("dead", 1, &[]));
+        let orders = client.topic("orders", 4, &[]);
+        let dead = client.topic("dead", 1, &[]);
         Queue { broker, client, orders, dead, _root: root }
     }
 
@@ -159,7 +162,8 @@ impl Queue {
 
 #[test]
 fn a_topic_that_was_made_anew_has_no_originals() {
-    let (mut queue, at_ms) = (Queue::start(), now_ms());
+    let mut queue = Queue::start();
+    let at_ms = now_ms();
     queue.client.append(&queue.orders, 0, one(at_ms - 2, ("", "failed"), &[]));
     queue.give_up(at_ms - 1, 0, "failed");
     queue.give_up(at_ms - 1, 0, "");
@@ -175,7 +179,8 @@ fn a_topic_that_was_made_anew_has_no_originals() {
 
 #[test]
 fn an_original_has_its_headers_even_if_the_clock_of_its_producer_is_ahead() {
-    let (mut queue, at_ms) = (Queue::start(), now_ms());
+    let mut queue = Queue::start();
+    let at_ms = now_ms();
     queue.client.append(&queue.orders, 0, one(at_ms - 1, ("", "copied"), &[("trace", b"1")]));
     queue.client.append(&queue.orders, 0, one(at_ms + 5000, ("", "ahead"), &[("trace", b"2")]));
     queue.give_up(at_ms, 0, "copied");
@@ -256,10 +261,12 @@ fn a_run_outlives_its_bootstrap_address() {
     let mut queue = Queue::start();
     queue.give_up(now_ms(), 0, "failed");
     // It passes one connection on to the broker, and is gone for all others.
-    let (door, broker) = (TcpListener::bind("127.0.0.1:0").unwrap(), queue.broker.address());
+    let door = TcpListener::bind("127.0.0.1:0").unwrap();
+    let broker = queue.broker.address();
     let address = door.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
-        let (client, broker) = (door.accept().unwrap().0, TcpStream::connect(broker).unwrap());
+        let client = door.accept().unwrap().0;
+        let broker = TcpStream::connect(broker).unwrap();
         drop(door);
         std::thread::scope(|scope| {
             scope.spawn(|| std::io::copy(&mut &client, &mut &broker));

@@ -20,7 +20,8 @@ fn restored(base_offset: i64, until: i64, change: impl FnOnce(&mut BatchHeader))
 fn a_restored_batch_is_stored_only_where_the_log_ends_and_only_as_one() {
     let root = tempfile::tempdir().unwrap();
     let broker = Broker::start(root.path());
-    let (mut ordinary, mut restoring) = (broker.client(), broker.client().called(Some(CLIENT_ID)));
+    let mut ordinary = broker.client();
+    let mut restoring = broker.client().called(Some(CLIENT_ID));
     let topic = ordinary.topic("t", 1, &[]);
     assert_eq!(ordinary.produce(&topic, 0, restored(0, 2, |_| {})).error_code, code::INVALID_RECORD);
     let mut flipped = restored(0, 2, |_| {}).to_vec();
@@ -49,7 +50,8 @@ fn a_topic_that_starts_at_a_trillion_is_restored() {
     let broker = Broker::start(at("data").as_ref());
     let mut client = broker.client();
     let topic = client.topic("t", 1, &[("retention.ms", "-1")]);
-    let (mut gaps, mut end) = (Vec::new(), 0);
+    let mut gaps = Vec::new();
+    let mut end = 0;
     while end < START {
         let gap = RestoredBatch::empty(end, START);
         gaps.extend_from_slice(&gap.bytes);

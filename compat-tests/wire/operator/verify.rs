@@ -22,7 +22,8 @@ use crate::client::Client;
 fn populate(broker: &Broker) {
     let mut client = broker.client();
     client.coordinator("group");
-    let (first, second) = (client.topic("first", 3, &[]), client.topic("second", 1, &[("retention.ms", "1000000")]));
+    let first = client.topic("first", 3, &[]);
+    let second = client.topic("second", 1, &[("retention.ms", "1000000")]);
     let gone = client.topic("gone", 1, &[]);
     let producer = client.producer_id();
     for round in 0..12i16 {

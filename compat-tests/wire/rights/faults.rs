@@ -14,7 +14,8 @@ const ERROR: ErrorCode = ErrorCode::PolicyViolation;
 
 #[test]
 fn every_api_is_answered_with_the_error_of_a_fault() {
-    let (broker, faults) = (Broker::start(), Arc::new(RequestFaults::default()));
+    let broker = Broker::start();
+    let faults = Arc::new(RequestFaults::default());
     broker.services().faults.get_or_init(|| Arc::clone(&faults));
     let topic_id = broker.client().call(7, &asks::create_topic(OPEN, 1, &[])).topics[0].topic_id;
     let mut missed = Vec::new();
@@ -57,7 +58,8 @@ fn every_api_is_answered_with_the_error_of_a_fault() {
 
 #[test]
 fn errors_of_a_whole_answer_stand_at_its_top() {
-    let (broker, faults) = (Broker::start(), Arc::new(RequestFaults::default()));
+    let broker = Broker::start();
+    let faults = Arc::new(RequestFaults::default());
     broker.services().faults.get_or_init(|| Arc::clone(&faults));
     let mut client = broker.client();
     let order = |api_key, code: ErrorCode| {

@@ -32,7 +32,8 @@ fn next_target(member: &mut Client, beat: &mut ConsumerGroupHeartbeatRequest, be
     loop {
         let response = member.call(1, beat);
         assert_eq!(response.error_code, asks::code::NONE, "{response:?}");
-        (beat.member_epoch, beat.topic_partitions) = (response.member_epoch, None);
+        beat.member_epoch = response.member_epoch;
+        beat.topic_partitions = None;
         let target = describe_group(member).members.remove(0).target_assignment.topic_partitions;
         let names: Vec<String> = target.iter().map(|topic| topic.topic_name.to_string()).collect();
         if !names.is_empty() && names != before {
@@ -59,10 +60,12 @@ fn a_transaction_shows_only_the_topics_that_may_be_described() {
 #[test]
 fn a_consumer_group_is_hidden_if_only_its_target_assignment_has_a_hidden_topic() {
     let (broker, mut admin, [shown, _]) = broker_with_topics();
-    let (mut able, mut beat) = (log_in(broker.client(), "able"), beat("g", &shown, 0));
+    let mut able = log_in(broker.client(), "able");
+    let mut beat = beat("g", &shown, 0);
     assert_eq!(next_target(&mut admin, &mut beat, &[]), ["shown"]);
     assert_eq!(describe_group(&mut able).members.len(), 1);
-    (beat.subscribed_topic_names, beat.subscribed_topic_regex) = (Some(Vec::new()), Some(text("hid.*")));
+    beat.subscribed_topic_names = Some(Vec::new());
+    beat.subscribed_topic_regex = Some(text("hid.*"));
     assert_eq!(next_target(&mut admin, &mut beat, &["shown"]), ["hidden"]);
     let assigned = describe_group(&mut admin).members.remove(0).assignment.topic_partitions;
     assert!(assigned.iter().all(|topic| topic.topic_id == shown.id), "{assigned:?}");

@@ -130,7 +130,8 @@ fn sweep(connect: &dyn Fn(bool) -> Client) -> String {
         let find = FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(vec![text(key)]);
         when_coordinated(|| ask(&mut admin, 6, find.clone()));
     }
-    let (mut text, mut granted) = (String::new(), 0);
+    let mut text = String::new();
+    let mut granted = 0;
     for (step, rights) in STEPS {
         for right in rights {
             admin.call(2, &CreateAclsRequest::default().with_creations(vec![acl("able", *right)]));

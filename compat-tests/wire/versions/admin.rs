@@ -48,7 +48,8 @@ pub fn api_versions(lab: &mut Lab, version: i16) {
         assert!(feature.max_version_level > 0, "a feature at level 0 is not finalized");
     }
     if version >= 5 {
-        let (cluster, node) = (lab.broker.services().metadata.image().cluster_id.to_string(), lab.broker.node());
+        let cluster = lab.broker.services().metadata.image().cluster_id.to_string();
+        let node = lab.broker.node();
         let mut ask = |cluster: &str, node: i32| {
             let mut request = hello(version);
             let length = u8::try_from(cluster.len() + 1).expect("a short name");

@@ -35,7 +35,8 @@ const MEMBER: &str = "ZPqTXu3wTGGmvAIP8NsVyg";
 
 /// A topic with two partitions, and a group that its coordinator serves.
 fn ready(lab: &mut Lab) -> (Topic, String) {
-    let (topic, group) = (lab.topic(2), lab.name("group"));
+    let topic = lab.topic(2);
+    let group = lab.name("group");
     lab.client.coordinator(&group);
     (topic, group)
 }
@@ -96,7 +97,8 @@ pub fn consumer_group_describe(lab: &mut Lab, version: i16) {
         .with_include_authorized_operations(true);
     let answer = lab.client.call(version, &request);
     assert_eq!((answer.throttle_time_ms, answer.groups.len()), (0, 2));
-    let (found, missing) = (&answer.groups[0], &answer.groups[1]);
+    let found = &answer.groups[0];
+    let missing = &answer.groups[1];
     assert_eq!((found.error_code, &*found.assignor_name, found.members.len()), (code::NONE, "uniform", 1));
     assert!(found.authorized_operations > 0 && found.group_epoch >= 1);
     let member = &found.members[0];
@@ -141,7 +143,8 @@ pub fn share_group_heartbeat(lab: &mut Lab, version: i16) {
 
 /// ShareGroupDescribe 77: a group with its member, and a group of another type.
 pub fn share_group_describe(lab: &mut Lab, version: i16) {
-    let ((topic, group), other) = (ready(lab), lab.name("consumers"));
+    let (topic, group) = ready(lab);
+    let other = lab.name("consumers");
     join_share_group(lab, 1, &group, &topic);
     lab.client.coordinator(&other);
     assert_eq!(lab.client.call(1, &beat(&other, &topic, JOINS)).error_code, code::NONE);

@@ -205,7 +205,9 @@ pub fn update_features(lab: &mut Lab, version: i16) {
         assert!(response.results.iter().all(|one| one.error_code == code::NONE && one.feature.as_str() == name));
         (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
     };
-    let (upgrade, safe, unsafe_) = (1, 2, 3);
+    let upgrade = 1;
+    let safe = 2;
+    let unsafe_ = 3;
     assert_eq!(update("metadata.version", 33, upgrade, false), (code::NONE, String::new()));
     let refused = |answer: (i16, String), end: &str| {
         assert_eq!(answer.0, INVALID_UPDATE_VERSION, "{}", answer.1);

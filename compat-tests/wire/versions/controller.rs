@@ -150,7 +150,8 @@ pub fn broker_heartbeat(lab: &mut Lab, version: i16) {
 /// A proposal of this node for the first partition of a topic.
 fn propose(lab: &mut Lab, version: i16, topic: &Topic, change: impl FnOnce(&mut Proposal)) -> AlterPartitionResponse {
     let node = lab.broker.services().node;
-    let (image, epoch) = (lab.broker.services().metadata.image(), lab.broker.services().metadata.broker_epoch());
+    let image = lab.broker.services().metadata.image();
+    let epoch = lab.broker.services().metadata.broker_epoch();
     let partition = image.topics.by_name(&topic.name).and_then(|topic| topic.partition(0).cloned());
     let partition = partition.unwrap_or_default();
     let mut proposal =
@@ -278,7 +279,8 @@ pub fn update_raft_voter(lab: &mut Lab, version: i16) {
     const INVALID_REQUEST: i16 = 42;
     const VOTER_NOT_FOUND: i16 = 127;
     let state = lab.broker.services().metadata.quorum_state().expect("it leads");
-    let (own, directory) = (state.leader.0, state.voters[0].directory.into());
+    let own = state.leader.0;
+    let directory = state.voters[0].directory.into();
     let request = |listener: &str, port: u16| {
         let listener = update_raft_voter_request::Listener::default()
             .with_name(text(listener))

@@ -15,7 +15,8 @@ use crate::client::Client;
 
 /// DescribeLogDirs 35: sizes by partition, and the room of the volume from version 4 on.
 pub fn describe_log_dirs(lab: &mut Lab, version: i16) {
-    let (topic, other) = (lab.topic(2), lab.topic(1));
+    let topic = lab.topic(2);
+    let other = lab.topic(1);
     let batch = Batch::of(&["a", "b"]).bytes();
     lab.client.append(&topic, 1, batch.clone());
     let sizes = |result: &DescribeLogDirsResult, topic: &Topic| -> Vec<(i32, i64, i64, bool)> {

@@ -59,7 +59,8 @@ fn committed(client: &mut Client, group: &str, topic: &Topic) -> (i64, i32, Stri
 
 /// OffsetCommit 8: stored or refused, partition by partition.
 pub fn offset_commit(lab: &mut Lab, version: i16) {
-    let (topic, group) = (lab.topic(1), lab.name("group"));
+    let topic = lab.topic(1);
+    let group = lab.name("group");
     lab.client.coordinator(&group);
     let mut send = |request: &OffsetCommitRequest| -> Vec<i16> {
         let response = lab.client.call(version, request);
@@ -98,7 +99,8 @@ pub fn offset_commit(lab: &mut Lab, version: i16) {
 
 /// OffsetFetch 9: one partition, all of them, and many groups from version 8 on.
 pub fn offset_fetch(lab: &mut Lab, version: i16) {
-    let (topic, group) = (lab.topic(1), lab.name("group"));
+    let topic = lab.topic(1);
+    let group = lab.name("group");
     lab.client.coordinator(&group);
     let stored = lab.client.call(8, &commit(8, &group, &topic, 42, "note"));
     assert_eq!(stored.topics[0].partitions[0].error_code, code::NONE);
@@ -168,7 +170,8 @@ fn fetch_many(lab: &mut Lab, version: i16, (topic, group): (&Topic, &str), found
 
 /// OffsetDelete 47: what the group committed is forgotten, unless a member reads the topic.
 pub fn offset_delete(lab: &mut Lab, version: i16) {
-    let (topic, group) = (lab.topic(2), lab.name("group"));
+    let topic = lab.topic(2);
+    let group = lab.name("group");
     lab.client.coordinator(&group);
     lab.client.call(8, &commit(8, &group, &topic, 42, "note"));
     let mut delete = |group: &str, topics: &[(&Topic, &[i32])]| {
@@ -198,7 +201,8 @@ pub fn offset_delete(lab: &mut Lab, version: i16) {
 /// FindCoordinator 10: this broker, for any group; one key at the top, many keys from version 4 on.
 pub fn find_coordinator(lab: &mut Lab, version: i16) {
     lab.client.coordinator("g");
-    let (node, port) = (lab.broker.node(), i32::from(lab.broker.address().port()));
+    let node = lab.broker.node();
+    let port = i32::from(lab.broker.address().port());
     let keys = ["g", "another", "", "é"];
     if version >= 4 {
         let request = FindCoordinatorRequest::default().with_coordinator_keys(keys.map(text).to_vec());
@@ -403,7 +407,8 @@ pub fn describe_groups(lab: &mut Lab, version: i16) {
 
 /// ListGroups 16: every group, with a filter for states from version 4 and for types from version 5 on.
 pub fn list_groups(lab: &mut Lab, version: i16) {
-    let (member, topic) = (stable(lab, None), lab.topic(1));
+    let member = stable(lab, None);
+    let topic = lab.topic(1);
     let simple = lab.name("simple");
     lab.client.call(8, &commit(8, &simple, &topic, 1, ""));
     let mut list = |states: &[&str], types: &[&str]| -> Vec<(String, String, String, String)> {
@@ -413,7 +418,8 @@ pub fn list_groups(lab: &mut Lab, version: i16) {
         let response = lab.client.call(version, &request);
         assert_eq!((response.error_code, response.throttle_time_ms), (code::NONE, 0));
         let row = |group: &kafka_protocol::messages::list_groups_response::ListedGroup| {
-            let (id, kind) = (group.group_id.to_string(), group.protocol_type.to_string());
+            let id = group.group_id.to_string();
+            let kind = group.protocol_type.to_string();
             (id, kind, group.group_state.to_string(), group.group_type.to_string())
         };
         response.groups.iter().map(row).collect()
@@ -423,7 +429,8 @@ pub fn list_groups(lab: &mut Lab, version: i16) {
         let kind = if version >= 5 { "classic" } else { "" };
         (group.to_owned(), protocol_type.to_owned(), state.to_owned(), kind.to_owned())
     };
-    let (full, empty) = (row(&member.group, "consumer", "Stable"), row(&simple, "", "Empty"));
+    let full = row(&member.group, "consumer", "Stable");
+    let empty = row(&simple, "", "Empty");
     let all = list(&[], &[]);
     assert!(all.contains(&full) && all.contains(&empty), "{all:?}");
     if version >= 4 {
@@ -438,7 +445,8 @@ pub fn list_groups(lab: &mut Lab, version: i16) {
 
 /// DeleteGroups 42: an empty group goes, one with a member stays.
 pub fn delete_groups(lab: &mut Lab, version: i16) {
-    let (mut member, topic) = (stable(lab, None), lab.topic(1));
+    let mut member = stable(lab, None);
+    let topic = lab.topic(1);
     assert_eq!(lab.client.call(8, &commit(8, "nobody", &topic, 1, "")).topics[0].partitions[0].error_code, code::NONE);
     let mut delete = |groups: &[&str]| -> Vec<(String, i16)> {
         let request =

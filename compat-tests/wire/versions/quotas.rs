@@ -100,10 +100,12 @@ pub fn describe_client_quotas(lab: &mut Lab, version: i16) {
         let key = if entity[0].0 == "ip" { "connection_creation_rate" } else { "producer_byte_rate" };
         alter_quotas(client, entity, &[(key, Some(1e9))]);
     }
-    let (user, any_user) = ("user:u producer_byte_rate=1000000000", "user:* producer_byte_rate=1000000000");
-    let (pair, any_client) =
-        ("client-id:c user:u producer_byte_rate=1000000000", "client-id:* user:u producer_byte_rate=1000000000");
-    let (of_client, ip) = ("client-id:c producer_byte_rate=1000000000", "ip:* connection_creation_rate=1000000000");
+    let user = "user:u producer_byte_rate=1000000000";
+    let any_user = "user:* producer_byte_rate=1000000000";
+    let pair = "client-id:c user:u producer_byte_rate=1000000000";
+    let any_client = "client-id:* user:u producer_byte_rate=1000000000";
+    let of_client = "client-id:c producer_byte_rate=1000000000";
+    let ip = "ip:* connection_creation_rate=1000000000";
     let cases: [(Filter<'_>, bool, &[&str]); 10] = [
         (&[], false, &[any_client, of_client, pair, ip, any_user, user]),
         (&[], true, &[]),

@@ -24,7 +24,8 @@ const SHARE: i8 = 2;
 
 /// A group with a topic of its own, which begins at `start` of partition 0.
 fn group(lab: &mut Lab, start: i64) -> (String, Topic) {
-    let (group, topic) = (lab.name("group"), lab.topic(1));
+    let group = lab.name("group");
+    let topic = lab.topic(1);
     let key = format!("{group}:{}:0", ottla::ids::KafkaUuid::from(topic.id));
     let find = FindCoordinatorRequest::default().with_key_type(SHARE).with_coordinator_keys(vec![text(&key)]);
     let is_busy = |code: i16| {
@@ -104,7 +105,8 @@ fn a_rejected_share_fetch_waits_only_until_a_session_ends() {
         ("group.share.max.size", "1"),
         ("ottla.metrics.listener", "127.0.0.1:0"),
     ]);
-    let (mut first, mut second) = (broker.client(), broker.client());
+    let mut first = broker.client();
+    let mut second = broker.client();
     let open = fetch("group", &Topic::unknown(), 0, None).with_max_wait_ms(0);
     assert_eq!(first.call(1, &open).error_code, code::NONE);
     let open = open.with_member_id(Some(text("second")));

@@ -154,7 +154,9 @@ pub fn create_topics(lab: &mut Lab, version: i16) {
 
 /// Defaults, and replicas that the client places.
 fn check_assignments(lab: &mut Lab, version: i16) {
-    let (by_default, by_hand, nowhere) = (lab.name("default"), lab.name("placed"), lab.name("nowhere"));
+    let by_default = lab.name("default");
+    let by_hand = lab.name("placed");
+    let nowhere = lab.name("nowhere");
     let node = lab.broker.node();
     let mut request = asks::create_topic(&by_default, -1, &[]);
     request.topics[0].replication_factor = -1;
@@ -174,7 +176,8 @@ fn check_assignments(lab: &mut Lab, version: i16) {
 
 /// DeleteTopics 20: by name, from version 6 on also by id.
 pub fn delete_topics(lab: &mut Lab, version: i16) {
-    let (one, other) = (lab.topic(1), lab.topic(1));
+    let one = lab.topic(1);
+    let other = lab.topic(1);
     let names = |names: &[&str]| -> DeleteTopicsRequest {
         let request = DeleteTopicsRequest::default().with_timeout_ms(30_000);
         let names = names.iter().map(|name| topic_name(name));
@@ -244,7 +247,8 @@ pub fn create_partitions(lab: &mut Lab, version: i16) {
 
 /// DescribeTopicPartitions 75: pages in the order of names, with a cursor between them.
 pub fn describe_topic_partitions(lab: &mut Lab, version: i16) {
-    let (one, other) = (lab.topic(2), lab.topic(2));
+    let one = lab.topic(2);
+    let other = lab.topic(2);
     let mut ask = |names: &[&str], limit: i32, cursor: Option<(&str, i32)>| {
         let topic = |name: &&str| TopicRequest::default().with_name(topic_name(name));
         let cursor = cursor.map(|(topic, partition)| {

@@ -22,7 +22,8 @@ fn producer(lab: &mut Lab) -> TransactionalProducer {
 
 /// AddPartitionsToTxn 24: all or none, from producers and from brokers.
 pub fn add_partitions_to_txn(lab: &mut Lab, version: i16) {
-    let (topic, producer) = (lab.topic(2), producer(lab));
+    let topic = lab.topic(2);
+    let producer = producer(lab);
     let named = |topic: &Topic, partitions: &[i32]| {
         AddPartitionsToTxnTopic::default().with_name(topic.wire()).with_partitions(partitions.to_vec())
     };
@@ -79,7 +80,8 @@ pub fn add_offsets_to_txn(lab: &mut Lab, version: i16) {
 
 /// EndTxn 26: the outcome, and from version 5 on what comes next.
 pub fn end_txn(lab: &mut Lab, version: i16) {
-    let (topic, mut producer) = (lab.topic(2), producer(lab));
+    let topic = lab.topic(2);
+    let mut producer = producer(lab);
     let ask = |producer: &TransactionalProducer, epoch, committed| {
         EndTxnRequest::default()
             .with_transactional_id(transactional_id(&producer.name))
@@ -102,7 +104,8 @@ pub fn end_txn(lab: &mut Lab, version: i16) {
 
 /// WriteTxnMarkers 27: ends the transaction in a partition, whatever the coordinator thinks.
 pub fn write_txn_markers(lab: &mut Lab, version: i16) {
-    let (topic, mut producer) = (lab.topic(2), producer(lab));
+    let topic = lab.topic(2);
+    let mut producer = producer(lab);
     assert_eq!(producer.write(&topic, 0, "x"), code::NONE);
     let named = WritableTxnMarkerTopic::default().with_name(topic.wire()).with_partition_indexes(vec![0, 9]);
     let mut marker = WritableTxnMarker::default()
@@ -126,7 +129,9 @@ pub fn write_txn_markers(lab: &mut Lab, version: i16) {
 
 /// TxnOffsetCommit 28: offsets that count with the transaction.
 pub fn txn_offset_commit(lab: &mut Lab, version: i16) {
-    let (topic, group, mut producer) = (lab.topic(1), lab.name("group"), producer(lab));
+    let topic = lab.topic(1);
+    let group = lab.name("group");
+    let mut producer = producer(lab);
     lab.client.coordinator(&group);
     let named = |topic: &Topic, partitions: &[i32]| {
         let partition = |index: &i32| {
@@ -169,7 +174,8 @@ pub fn txn_offset_commit(lab: &mut Lab, version: i16) {
 
 /// DescribeTransactions 65: what the coordinator knows.
 pub fn describe_transactions(lab: &mut Lab, version: i16) {
-    let (topic, mut producer) = (lab.topic(2), producer(lab));
+    let topic = lab.topic(2);
+    let mut producer = producer(lab);
     assert_eq!(producer.write(&topic, 1, "x"), code::NONE);
     let ids = [&producer.name, "nobody"].map(transactional_id).to_vec();
     let answer = lab.client.call(version, &DescribeTransactionsRequest::default().with_transactional_ids(ids));
@@ -183,7 +189,8 @@ pub fn describe_transactions(lab: &mut Lab, version: i16) {
 
 /// ListTransactions 66: filtered by state, producer, duration and name.
 pub fn list_transactions(lab: &mut Lab, version: i16) {
-    let (topic, mut producer) = (lab.topic(2), producer(lab));
+    let topic = lab.topic(2);
+    let mut producer = producer(lab);
     assert_eq!(producer.write(&topic, 1, "x"), code::NONE);
     let mut ask = |request: ListTransactionsRequest| {
         let answer = lab.client.call(version, &request);
@@ -192,7 +199,8 @@ pub fn list_transactions(lab: &mut Lab, version: i16) {
         (answer.error_code, states, answer.unknown_state_filters.len())
     };
     let all = || ListTransactionsRequest::default().with_transactional_id_pattern(None);
-    let (found, nothing) = ((code::NONE, vec!["Ongoing".to_owned()], 0), (code::NONE, vec![], 0));
+    let found = (code::NONE, vec!["Ongoing".to_owned()], 0);
+    let nothing = (code::NONE, vec![], 0);
     assert_eq!(ask(all()), found);
     assert_eq!(ask(all().with_state_filters(vec![text("Ongoing"), text("Empty")])), found);
     assert_eq!(ask(all().with_state_filters(vec![text("Dead")])), nothing);

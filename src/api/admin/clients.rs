@@ -14,7 +14,8 @@ use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, inquiry: ClientsInquiry) -> Result<NodeClients, ApiError> {
-    let (registry, image) = (&ctx.services.clients, ctx.services.metadata.image());
+    let registry = &ctx.services.clients;
+    let image = ctx.services.metadata.image();
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     let mut answer = NodeClients { is_everybodys, has_more: registry.has_more(), clients: Vec::new() };
     let may_see = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
@@ -23,7 +24,8 @@ pub(super) async fn answer(ctx: &Context, inquiry: ClientsInquiry) -> Result<Nod
         topic => topic.flatten().map(|topic| topic.id),
     };
     let is_wanted = |it: &ClientIdentity| {
-        let (theirs, own) = (&it.principal, &ctx.principal);
+        let theirs = &it.principal;
+        let own = &ctx.principal;
         (is_everybodys || (&theirs.principal_type, &theirs.name) == (&own.principal_type, &own.name))
             && inquiry.client_id.as_ref().is_none_or(|id| *id == it.client_id)
             && inquiry.host.is_none_or(|host| host.to_canonical() == it.host)

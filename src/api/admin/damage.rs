@@ -11,7 +11,8 @@ pub(super) async fn skip(ctx: &Context, request: SkipDamaged) -> Result<Vec<(Off
     let SkipDamaged { topic: name, partition: index, is_forced } = request;
     ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.require(Operation::Delete, ResourceType::Topic, &name)?;
-    let (image, refused) = (ctx.services.metadata.image(), |code| ApiError::new(code, format!("{name}-{index}")));
+    let image = ctx.services.metadata.image();
+    let refused = |code| ApiError::new(code, format!("{name}-{index}"));
     let topic = image.topics.by_name(&name).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     let partition = ctx.services.partitions.of(topic, index).map_err(refused)?;
     partition.leader_epoch().ok_or_else(|| refused(ErrorCode::NotLeaderOrFollower))?;

@@ -50,7 +50,8 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
             Some(topic) => ends_of(&services, topic).await?,
             None => Vec::new(),
         };
-        let (keys, topic) = (hashes.len(), topic.map_or(0, |topic| topic.id.0));
+        let keys = hashes.len();
+        let topic = topic.map_or(0, |topic| topic.id.0);
         let id = services.metadata.give_order(NewJob { action, salt, topic, hashes, ends }).await?;
         log.note(format_args!("job {id} started: type {action:?}, topic {name:?}, {keys} record keys"));
         Ok(id)
@@ -143,8 +144,11 @@ async fn page_of(
     asked: &JobPageInquiry,
     bytes_max: usize,
 ) -> Result<JobPage, ApiError> {
-    let (archived, mut bytes, mut is_full) = (archived_up_to(image), 0, false);
-    let (mut jobs, mut last_id) = (BTreeMap::new(), 0);
+    let archived = archived_up_to(image);
+    let mut bytes = 0;
+    let mut is_full = false;
+    let mut jobs = BTreeMap::new();
+    let mut last_id = 0;
     let mut visit = |facts: JobDetails| {
         is_full = bytes > bytes_max;
         if is_full {
@@ -192,14 +196,16 @@ fn visible_facts(ctx: &Context, mut facts: JobDetails, asked: &JobPageInquiry) -
 pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.reconciled().await;
-    let (image, mut topics) = (ctx.services.metadata.image(), Vec::new());
+    let image = ctx.services.metadata.image();
+    let mut topics = Vec::new();
     for topic in image.topics.iter().filter(|topic| is_encrypted(&ctx.services, &image, &topic.name)) {
         let hosted = ctx.services.partitions.of_topic(topic.id);
         if hosted.is_empty() || !ctx.may(Operation::Describe, ResourceType::Topic, &topic.name) {
             continue;
         }
         let whole = hosted.iter().filter_map(|it| it.rewritten()).filter(|it| it.is_wholly_encrypted).count();
-        let (name, generation) = (topic.name.to_string(), image.orders.key_generation(topic.id));
+        let name = topic.name.to_string();
+        let generation = image.orders.key_generation(topic.id);
         topics.push(TopicEncryption { name, generation, logs: hosted.len(), logs_pending: hosted.len() - whole });
     }
     let loaded_roots = ctx.services.partitions.key_ring().map(|ring| fingerprints(ring.root())).unwrap_or_default();

@@ -13,10 +13,13 @@ use ottla_security::acl::{Operation, ResourceType};
 pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsInquiry) -> Result<Vec<(String, TopicLoad)>, ApiError> {
     let of_task = ctx.clone();
     let sums = ctx.services.env.blocking(move || {
-        let (ctx, hosted) = (&of_task, of_task.services.partitions.all());
-        let (load, mut topics) = (measure(&ctx.services, None), Vec::new());
+        let ctx = &of_task;
+        let hosted = of_task.services.partitions.all();
+        let load = measure(&ctx.services, None);
+        let mut topics = Vec::new();
         for partitions in hosted.chunk_by(|one, next| one.topic_id() == next.topic_id()) {
-            let (topic, mut led) = (partitions[0].topic(), partitions.iter().filter_map(&load).peekable());
+            let topic = partitions[0].topic();
+            let mut led = partitions.iter().filter_map(&load).peekable();
             if led.peek().is_some() && ctx.may(Operation::Describe, ResourceType::Topic, topic) {
                 let mut sum = TopicLoad::default();
                 led.for_each(|load| sum.add(&TopicLoad::from(&load)));
@@ -45,7 +48,8 @@ fn measure(services: &Services, topic: Option<TopicId>) -> impl Fn(&Arc<Partitio
     let now_ms = services.partitions.replication().ms_at(services.env.now());
     let seconds = now_ms.saturating_sub(traffic.since_ms).max(1000) as f64 / 1000.0;
     move |partition| {
-        let (offsets, counts) = (partition.offsets().ok()?, traffic.counts.get(&partition.id()).copied());
+        let offsets = partition.offsets().ok()?;
+        let counts = traffic.counts.get(&partition.id()).copied();
         let counts = counts.unwrap_or_default();
         Some(PartitionLoad {
             partition: partition.index(),

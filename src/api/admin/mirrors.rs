@@ -25,7 +25,8 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
         }
         other => format!("received command {other:?}"),
     };
-    let (mirror, taken) = (command.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(command));
+    let mirror = command.mirror.clone();
+    let taken = (desk(ctx, Operation::Alter)?.order)(command);
     let change =
         ctx.administer(
             |_, log| async move { taken.await.inspect(|_| log.note(format_args!("mirror {mirror:?} {what}"))) },
@@ -45,7 +46,8 @@ pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsRe
         if let Some(sync) = &mut mirror.sync {
             sync.notices.retain(is_open);
             if let Some(hidden) = sync.stop_waits_for.as_mut().filter(|notice| !is_open(notice)) {
-                (hidden.topic, hidden.group) = (None, None);
+                hidden.topic = None;
+                hidden.group = None;
                 hidden.text = "a topic or group that this client is not authorized to describe".into();
             }
         }
@@ -69,7 +71,8 @@ pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Ta
         let is_shown = !note.is_closed() && ctx.may(Operation::Describe, ResourceType::Topic, name);
         is_shown.then(|| TakenTopic { name: name.to_owned(), id, source_id, stops, caught_up_ms })
     };
-    let (mut topics, mut following) = (Vec::new(), Vec::new());
+    let mut topics = Vec::new();
+    let mut following = Vec::new();
     for (topic, mut note) in image.topics.iter().filter_map(|topic| Some((topic, MirroredTopic::of(&image, topic)?))) {
         following.extend(note.is_closed().then_some(note.source_id));
         // If it was stopped in the middle of a failback, its log still parts where that would have truncated it.
@@ -81,7 +84,8 @@ pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Ta
         }
         topics.extend(taken((&topic.name, note)));
     }
-    let (mut deleted, mut copies) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut copies = Vec::new();
     for (name, _) in MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == asked.cluster_id) {
         let gone =
             MirroredTopic::all(&image, name).filter(|(_, note)| image.topics.by_id(KafkaUuid(note.id)).is_none());

@@ -8,8 +8,8 @@ use ottla_broker::facts::refusals::KeptRefusal;
 use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, _: RefusalsInquiry) -> Result<NodeRefusals, ApiError> {
-    let (table, is_everybodys) =
-        (&ctx.services.refusals, ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME));
+    let table = &ctx.services.refusals;
+    let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     // A client must not learn the name of a topic by sending its id.
     let is_shown = |row: &KeptRefusal| {
         is_everybodys || !row.is_by_id || ctx.may(Operation::Describe, ResourceType::Topic, &row.refused.resource)

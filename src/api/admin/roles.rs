@@ -18,7 +18,8 @@ pub(super) async fn answer(ctx: &Context, inquiry: RolesInquiry) -> Result<RoleF
         is_super_user: inquiry.principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal)),
         ..RoleFacts::default()
     };
-    let (image, mut dormant_bytes) = (ctx.services.metadata.image(), 0);
+    let image = ctx.services.metadata.image();
+    let mut dormant_bytes = 0;
     for membership in image.acls.memberships() {
         if !image.acls.is_marked(&membership) {
             facts.dormant_count += 1;

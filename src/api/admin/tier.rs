@@ -43,7 +43,8 @@ pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierRepo
 pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<RebuildProgress, ApiError> {
     ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
-    let (mut images, mut retries_left) = (ctx.services.metadata.watch(), START_RETRIES);
+    let mut images = ctx.services.metadata.watch();
+    let mut retries_left = START_RETRIES;
     let mut image = ctx.services.metadata.image();
     while asked.starts
         && let Err(why) = start_rebuild(ctx, &image).await
@@ -104,10 +105,8 @@ fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), A
 }
 
 fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
-    let (needed, listed) = (
-        2 * REBUILT_RUN_BYTES * runs,
-        format!("the tiered storage manifest would have to list {} offset ranges", grouped(runs)),
-    );
+    let needed = 2 * REBUILT_RUN_BYTES * runs;
+    let listed = format!("the tiered storage manifest would have to list {} offset ranges", grouped(runs));
     if runs > REBUILT_RUNS_MAX {
         let most = grouped(REBUILT_RUNS_MAX);
         return Some(format!(

@@ -30,7 +30,8 @@ const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesInquiry) -> Result<UnstableWrites, ApiError> {
     let of_task = ctx.clone();
     let found = ctx.services.env.blocking(move || {
-        let (ctx, image) = (&of_task, of_task.services.metadata.image());
+        let ctx = &of_task;
+        let image = of_task.services.metadata.image();
         let hosted = match asked.topics {
             None => ctx.services.partitions.all(),
             Some(names) => {
@@ -52,7 +53,8 @@ pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesInquiry) -> Res
 }
 
 pub(super) async fn owners(ctx: &Context, asked: TransactionOwnersInquiry) -> Result<TransactionOwners, ApiError> {
-    let (image, wanted) = (ctx.services.metadata.image(), BTreeSet::from_iter(asked.producer_ids));
+    let image = ctx.services.metadata.image();
+    let wanted = BTreeSet::from_iter(asked.producer_ids);
     let shards =
         image.topics.by_name(internal_topics::TRANSACTION_STATE).map_or(&[][..], |topic| &topic.partitions[..]);
     let led = (0..).zip(shards).filter(|(_, shard)| shard.leader == Some(ctx.services.node)).map(|(index, _)| index);

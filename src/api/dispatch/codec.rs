@@ -43,7 +43,8 @@ impl DispatchOutcome {
 
 /// Decodes a body that the guard has passed; `None` closes the connection.
 pub(crate) fn decode<Q: Decodable>(ctx: &Context, body: Bytes) -> Option<Q> {
-    let (api_key, version) = (ctx.request.api_key, ctx.request.version);
+    let api_key = ctx.request.api_key;
+    let version = ctx.request.version;
     match decode_in::<Q>(api_key, version, body) {
         Ok((request, _behind)) => Some(request),
         Err(error) => {
@@ -112,7 +113,8 @@ fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
             }
         });
     }
-    let (connection, bytes) = (ctx.connection.id, response.len());
+    let connection = ctx.connection.id;
+    let bytes = response.len();
     tracing::debug!(connection, api_key, correlation_id, ?taken, bytes, "response");
     Some(response)
 }

@@ -14,8 +14,8 @@ use ottla_base::error::ErrorCode;
 
 /// `None` unless this is the request of a client, and a fault waits for it.
 pub(super) fn target(ctx: &Context) -> Option<Arc<FaultTarget>> {
-    let (target, from) =
-        (FaultTarget::of(ctx.services.faults.get()?, ctx.services.node, &ctx.request)?, &ctx.connection);
+    let target = FaultTarget::of(ctx.services.faults.get()?, ctx.services.node, &ctx.request)?;
+    let from = &ctx.connection;
     let is_internal = from.controller || from.forwarded || from.is_in_process || ctx.is_of_broker();
     (!is_internal).then(|| Arc::new(target))
 }
@@ -50,7 +50,8 @@ fn disturb(ctx: &Context, target: Arc<FaultTarget>, outcome: DispatchOutcome) ->
     if !matches!(outcome, DispatchOutcome::Now(_) | DispatchOutcome::Later(_)) {
         return outcome;
     }
-    let (env, received) = (ctx.services.env.clone(), ctx.received);
+    let env = ctx.services.env.clone();
+    let received = ctx.received;
     DispatchOutcome::Later(Box::pin(async move {
         let response = outcome.response().await?;
         match target.take_for_answer() {

@@ -17,7 +17,8 @@ const CLIENT_VERSION: i16 = 0;
 
 /// Adds the partition of `__consumer_offsets` that has the group's offsets.
 pub async fn handle(ctx: &Context, request: AddOffsetsToTxnRequest) -> Reply<AddOffsetsToTxnResponse> {
-    let (version, services) = (ctx.request.version, ctx.services.clone());
+    let version = ctx.request.version;
+    let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {
         let outcome = async {
             services.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await?;

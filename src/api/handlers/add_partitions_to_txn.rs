@@ -29,7 +29,8 @@ const OF_BROKERS: i16 = 4;
 const CLIENT_VERSION: i16 = 0;
 
 pub async fn handle(ctx: &Context, request: AddPartitionsToTxnRequest) -> Reply<AddPartitionsToTxnResponse> {
-    let (version, services) = (ctx.request.version, ctx.services.clone());
+    let version = ctx.request.version;
+    let services = ctx.services.clone();
     let added: Vec<_> = request.v3_and_below_topics.iter().map(topic).collect();
     if let Err(rejected) = admit_transaction(ctx, request.v3_and_below_producer_id.0, &added) {
         let codes = vec![rejected.code; added.iter().map(|topic| topic.partitions.len()).sum()];
@@ -51,7 +52,8 @@ async fn of_producer(
     request: AddPartitionsToTxnRequest,
     version: i16,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
-    let (id, topics) = (request.v3_and_below_transactional_id, request.v3_and_below_topics);
+    let id = request.v3_and_below_transactional_id;
+    let topics = request.v3_and_below_topics;
     if let Some(codes) = missing(&services.metadata.image(), &topics) {
         return results(topics, codes);
     }
@@ -69,7 +71,8 @@ async fn of_producer(
 }
 
 async fn of_broker(services: &Services, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
-    let (id, topics) = (transaction.transactional_id, transaction.topics);
+    let id = transaction.transactional_id;
+    let topics = transaction.topics;
     let codes = match missing(&services.metadata.image(), &topics) {
         Some(codes) => codes,
         None => {

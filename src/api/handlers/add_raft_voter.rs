@@ -21,7 +21,8 @@ pub async fn handle(ctx: &Context, request: AddRaftVoterRequest) -> Reply<AddRaf
         let response = AddRaftVoterResponse::default();
         match add(&services.metadata, &request).await {
             Ok(()) => {
-                let (id, directory) = (request.voter_id, KafkaUuid::from(request.voter_directory_id));
+                let id = request.voter_id;
+                let directory = KafkaUuid::from(request.voter_directory_id);
                 log.note(format_args!("voter {id} with directory {directory} added"));
                 response.with_error_message(None)
             }
@@ -39,6 +40,7 @@ async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), A
     let member = Member { endpoints: endpoints.collect() };
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until_committed = bridge::carried_bool(&request.unknown_tagged_fields, bridge::ACK_WHEN_COMMITTED);
-    let (id, directory) = (BrokerId(request.voter_id), request.voter_directory_id.into());
+    let id = BrokerId(request.voter_id);
+    let directory = request.voter_directory_id.into();
     metadata.add_voter(id, directory, member, timeout, until_committed.unwrap_or(true)).await
 }

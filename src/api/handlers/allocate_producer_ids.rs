@@ -10,7 +10,8 @@ use ottla_base::ids::BrokerId;
 
 /// Asks the quorum, and answers once the block is taken in the image.
 pub async fn handle(ctx: &Context, request: AllocateProducerIdsRequest) -> Reply<AllocateProducerIdsResponse> {
-    let (broker, epoch) = (BrokerId(request.broker_id.0), request.broker_epoch);
+    let broker = BrokerId(request.broker_id.0);
+    let epoch = request.broker_epoch;
     let response = AllocateProducerIdsResponse::default();
     Reply::Now(match ctx.services.metadata.on_allocate_producer_ids(broker, epoch).await {
         Ok(block) => {

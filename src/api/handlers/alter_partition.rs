@@ -17,7 +17,8 @@ const UNCHECKED: i64 = -1;
 
 /// Asks the quorum, and answers once the ISRs are in the image.
 pub async fn handle(ctx: &Context, request: AlterPartitionRequest) -> Reply<AlterPartitionResponse> {
-    let (sender, epoch) = (BrokerId(request.broker_id.0), request.broker_epoch);
+    let sender = BrokerId(request.broker_id.0);
+    let epoch = request.broker_epoch;
     let version = ctx.request.version;
     let proposals: Vec<AlterPartition> = request.topics.iter().flat_map(|topic| of_topic(version, topic)).collect();
     let outcome = ctx.services.metadata.on_alter_partitions(sender, epoch, proposals).await;

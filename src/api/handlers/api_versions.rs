@@ -34,7 +34,8 @@ use ottla_wire::reply::ResponseTo;
 pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let version = ctx.request.version;
     if version >= 3 {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let name = &request.client_software_name;
+        let version = &request.client_software_version;
         if !is_software_word(name) || !is_software_word(version) || names_half(&request.unknown_tagged_fields) {
             return Reply::Now(ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
         }

@@ -14,7 +14,8 @@ use ottla_metadata::DirectoryAssignment;
 
 /// Asks the quorum, and answers once the directories are in the image.
 pub async fn handle(ctx: &Context, request: AssignReplicasToDirsRequest) -> Reply<AssignReplicasToDirsResponse> {
-    let (broker, epoch) = (BrokerId(request.broker_id.0), request.broker_epoch);
+    let broker = BrokerId(request.broker_id.0);
+    let epoch = request.broker_epoch;
     let assignments: Vec<DirectoryAssignment> = request.directories.iter().flat_map(assignments).collect();
     let outcome = ctx.services.metadata.on_assign_directories(broker, epoch, assignments).await;
     let response = AssignReplicasToDirsResponse::default();

@@ -85,8 +85,10 @@ async fn create(
 ) -> Result<(String, DelegationToken), ApiError> {
     ctx.check_tokens_enabled()?;
     let renewers = request.renewers.iter().map(|one| format!("{}:{}", &*one.principal_type, &*one.principal_name));
-    let (owner, requester) = (owner.to_string(), ctx.principal.to_string());
-    let (renewers, lifetime_ms) = (renewers.collect(), request.max_lifetime_ms);
+    let owner = owner.to_string();
+    let requester = ctx.principal.to_string();
+    let renewers = renewers.collect();
+    let lifetime_ms = request.max_lifetime_ms;
     let created = ctx.administer(|services, log| async move {
         let (id, token) = services.metadata.create_delegation_token(owner, requester, renewers, lifetime_ms).await?;
         log.note(format_args!("delegation token {id} created for {:?}", token.owner));

@@ -28,7 +28,9 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
     let wanted: Vec<Growth> = unique.map(growth).collect();
     let mutations = ctx.mutations(STRICT_SINCE);
     if !wanted.is_empty() {
-        let (growths, validate_only, quota) = (wanted.clone(), request.validate_only, mutations.quota());
+        let growths = wanted.clone();
+        let validate_only = request.validate_only;
+        let quota = mutations.quota();
         let asked = ctx.administer(|services, log| async move {
             let outcomes = services.metadata.create_partitions(growths.clone(), validate_only, quota).await?;
             let log = log.unless(validate_only);

@@ -60,7 +60,9 @@ async fn create(
         return wanted.iter().map(|topic| failure(&topic.name, &why)).collect();
     }
     let services = &ctx.services;
-    let (topics, validate_only, is_logged_elsewhere) = (wanted.clone(), request.validate_only, is_of_broker(ctx));
+    let topics = wanted.clone();
+    let validate_only = request.validate_only;
+    let is_logged_elsewhere = is_of_broker(ctx);
     let asked = ctx.administer(|services, log| async move {
         let outcomes = services.metadata.create_topics(topics, validate_only, quota).await?;
         log.unless(validate_only || is_logged_elsewhere).note_created("created", &outcomes);
@@ -79,7 +81,8 @@ async fn create(
 
 /// True for the request of a broker that creates topics by itself. It logs them, because it knows who missed them.
 fn is_of_broker(ctx: &Context) -> bool {
-    let (connection, client_id) = (&ctx.connection, &ctx.request.client_id);
+    let connection = &ctx.connection;
+    let client_id = &ctx.request.client_id;
     let is_named_so = client_id.starts_with("broker-") && client_id.ends_with("-to-controller");
     is_named_so && connection.controller && !connection.forwarded && ctx.services.may_act_as_node(connection)
 }

@@ -61,7 +61,8 @@ fn asked(ctx: &Context, filter: &DeleteAclsFilter) -> Result<AclFilter, ApiError
         operation: filter.operation,
         permission: filter.permission_type,
     };
-    let (name, principal) = (filter.resource_name_filter.as_ref(), filter.principal_filter.as_ref());
+    let name = filter.resource_name_filter.as_ref();
+    let principal = filter.principal_filter.as_ref();
     acl_views::filter(&numbers, name, principal, filter.host_filter.as_ref())
 }
 

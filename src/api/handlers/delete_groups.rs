@@ -24,7 +24,8 @@ pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<Delete
     let answers: Vec<_> = groups
         .iter()
         .map(|group| {
-            let (allowed, group) = (check_group(ctx, group), group.as_str().into());
+            let allowed = check_group(ctx, group);
+            let group = group.as_str().into();
             ctx.administer(|services, log| async move {
                 allowed.map_err(|rejected| rejected.code)?;
                 delete(services, group, log).await

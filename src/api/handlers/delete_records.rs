@@ -69,10 +69,12 @@ impl RecordDeletion<'_> {
             self.ctx.note_policy_violation(topic, &why);
             return Err(why.code);
         }
-        let (name, before) = (format!("{topic}-{}", asked.partition_index), asked.offset);
+        let name = format!("{topic}-{}", asked.partition_index);
+        let before = asked.offset;
         let deletion = self.ctx.administer(|_, log| async move {
             let log_start = || partition.offsets_if_any().map(|offsets| offsets.log_start);
-            let (old_start, outcome) = (log_start(), partition.delete_records(before).await);
+            let old_start = log_start();
+            let outcome = partition.delete_records(before).await;
             // The records are gone from the leader even if the wait for the other replicas has failed.
             if let Some(start) = log_start().filter(|start| Some(*start) > old_start) {
                 log.note(format_args!("records deleted from {name} before offset {start}"));

@@ -38,7 +38,8 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
     }
     let mutations = ctx.mutations(STRICT_SINCE);
     if !chosen.is_empty() {
-        let (topics, quota) = (chosen.clone(), mutations.quota());
+        let topics = chosen.clone();
+        let quota = mutations.quota();
         let asked = ctx.administer(|services, log| async move {
             let outcomes = services.metadata.delete_topics(topics.keys().copied().collect(), quota).await?;
             made(&topics, &outcomes).for_each(|(id, name)| log.note(format_args!("topic {name} deleted: id {id}")));

@@ -39,7 +39,8 @@ fn asked(request: &DescribeAclsRequest) -> Result<AclFilter, ApiError> {
         operation: request.operation,
         permission: request.permission_type,
     };
-    let (name, principal) = (request.resource_name_filter.as_ref(), request.principal_filter.as_ref());
+    let name = request.resource_name_filter.as_ref();
+    let principal = request.principal_filter.as_ref();
     acl_views::filter(&numbers, name, principal, request.host_filter.as_ref())
 }
 

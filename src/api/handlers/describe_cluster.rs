@@ -76,7 +76,8 @@ fn controllers(ctx: &Context, request: &DescribeClusterRequest) -> DescribeClust
 fn wrong_endpoint(version: i16, here: i8, endpoint_type: i8) -> DescribeClusterResponse {
     let (code, message) = if endpoint_type == CONTROLLERS || endpoint_type == BROKERS {
         let name = |kind| if kind == CONTROLLERS { "CONTROLLER" } else { "BROKER" };
-        let (here, wanted) = (name(here), name(endpoint_type));
+        let here = name(here);
+        let wanted = name(endpoint_type);
         let message =
             format!("The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {wanted}");
         (ErrorCode::MismatchedEndpointType, message)

@@ -28,7 +28,8 @@ pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> R
         let owners = owners.iter().map(|owner| format!("{}:{}", &*owner.principal_type, &*owner.principal_name));
         owners.collect::<Vec<_>>()
     });
-    let (rights, client) = (ctx.rights(), ctx.principal.to_string());
+    let rights = ctx.rights();
+    let client = ctx.principal.to_string();
     let may_see = |id: &str, token: &DelegationToken| {
         token.is_known_to(&client)
             || rights.may(Operation::Describe.on(ResourceType::DelegationToken), id)
@@ -51,7 +52,8 @@ fn described(ctx: &Context, id: &str, token: &DelegationToken) -> DescribedDeleg
         let (principal_type, name) = parts(renewer);
         DescribedDelegationTokenRenewer::default().with_principal_type(principal_type).with_principal_name(name)
     });
-    let ((owner_type, owner), (requester_type, requester)) = (parts(&token.owner), parts(&token.requester));
+    let (owner_type, owner) = parts(&token.owner);
+    let (requester_type, requester) = parts(&token.requester);
     let described = DescribedDelegationToken::default()
         .with_principal_type(owner_type)
         .with_principal_name(owner)

@@ -28,10 +28,12 @@ pub async fn handle(ctx: &Context, request: DescribeGroupsRequest) -> Reply<Desc
     // Tools describe a group before they reset its offsets.
     ctx.connection.sets_offsets_of.lock().take();
     let version = ctx.request.version;
-    let (asked, rights) = (request.include_authorized_operations, ctx.rights());
+    let asked = request.include_authorized_operations;
+    let rights = ctx.rights();
     let allowed = |group: &str| rights.group_operations(asked, group);
     let allowed: Vec<i32> = request.groups.iter().map(|group| allowed(group.as_str())).collect();
-    let (mut places, mut descriptions) = (BTreeMap::new(), Vec::new());
+    let mut places = BTreeMap::new();
+    let mut descriptions = Vec::new();
     let mut describe = |name: &WireGroupId| {
         let group = GroupId::from(name.as_str());
         *places.entry(Arc::clone(&group)).or_insert_with(|| {

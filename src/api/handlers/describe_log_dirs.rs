@@ -54,7 +54,8 @@ fn result(log_dir: &LogDir, wanted: &PartitionFilter<'_>, is_cordoned: bool) -> 
     }
     let mut topics: BTreeMap<TopicName, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for log in &log_dir.logs {
-        let (topic, index) = (log.partition.topic(), log.partition.index());
+        let topic = log.partition.topic();
+        let index = log.partition.index();
         if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(&**topic, index))) {
             topics.entry(topic.clone()).or_default().push(partition(log, index));
         }

@@ -31,7 +31,8 @@ pub async fn handle(
     ctx: &Context,
     request: DescribeShareGroupOffsetsRequest,
 ) -> Reply<DescribeShareGroupOffsetsResponse> {
-    let (services, version) = (ctx.services.clone(), ctx.request.version);
+    let services = ctx.services.clone();
+    let version = ctx.request.version;
     Reply::Later(Box::pin(async move {
         let groups = join_all(request.groups.into_iter().map(|group| described(&services, version, group))).await;
         DescribeShareGroupOffsetsResponse::default().with_groups(groups)

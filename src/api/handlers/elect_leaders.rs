@@ -26,7 +26,8 @@ pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectL
                 let elected = services.metadata.elect_leaders(election, partitions).await?;
                 let won: Vec<&Elected> = elected.iter().filter(|(_, _, outcome)| outcome.is_ok()).collect();
                 for of_topic in won.chunk_by(|one, next| one.0 == next.0) {
-                    let (topic, indexes) = (&of_topic[0].0, listed(of_topic.iter().map(|(_, index, _)| index)));
+                    let topic = &of_topic[0].0;
+                    let indexes = listed(of_topic.iter().map(|(_, index, _)| index));
                     log.note(format_args!("{kind} election in topic {topic}: partitions {indexes}"));
                 }
                 Ok(elected)

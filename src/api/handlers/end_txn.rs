@@ -21,7 +21,8 @@ pub async fn handle(ctx: &Context, request: EndTxnRequest) -> Reply<EndTxnRespon
     if let Err(code) = check_transactional_id(ctx, &request.transactional_id) {
         return Reply::Now(EndTxnResponse::default().with_error_code(code.code()));
     }
-    let (version, services) = (ctx.request.version, ctx.services.clone());
+    let version = ctx.request.version;
+    let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {
         let end = |new_producer_id| EndTransaction {
             id: request.transactional_id.as_str().into(),

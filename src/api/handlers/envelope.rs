@@ -38,7 +38,8 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
             }
         })),
         Err(why) => {
-            let (connection, peer) = (ctx.connection.id, ctx.connection.peer);
+            let connection = ctx.connection.id;
+            let peer = ctx.connection.peer;
             tracing::info!(connection, %peer, "forwarded request rejected: {why}");
             Reply::Now(refused(ErrorCode::InvalidRequest))
         }

@@ -24,7 +24,7 @@ use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_broker::fetch_session::{FetchKey, FetchReader, SessionRequest, changed_streamed, stream_records};
-use ottla_config::{Config, later_settings};
+use ottla_config::later_settings;
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{
     DeferredBatches, DiskCare, Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read,
@@ -47,14 +47,17 @@ const RESPONSE_BYTES: usize = 20;
 const PARTITION_BYTES: usize = 40;
 
 pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
-    let (version, services) = (ctx.request.version, ctx.services.clone());
+    let version = ctx.request.version;
+    let services = ctx.services.clone();
     let replica = if version >= 15 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
-    let (is_follower, is_repair) = (replica >= 0, replica == DEBUGGING_CONSUMER && private_fields::is_repair(&request));
+    let is_follower = replica >= 0;
+    let is_repair = replica == DEBUGGING_CONSUMER && private_fields::is_repair(&request);
     let image = services.metadata.image();
     // The generator has a node-wide lock, and only a new session needs an ID.
     let random = if request.session_epoch == 0 { services.env.random_u64() } else { 0 };
     let asked = SessionRequest::read(&request, version, is_follower, (services.env.wall_ms() as u64, random));
-    let (params, gap_format) = (params(ctx, &request, replica, &image), gap_format(&request, version, replica));
+    let params = params(ctx, &request, replica, &image);
+    let gap_format = gap_format(&request, version, replica);
     if is_follower && private_fields::is_sync_report(&request) {
         // It takes effect here, while the follower's fetch before it may still wait.
         Fetch::new(&services.env, params, find(ctx, is_follower, &asked.wanted)).note_synced();
@@ -66,12 +69,9 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         None if replica < DEBUGGING_CONSUMER => Err(ErrorCode::InvalidRequest),
         None => services.fetch_sessions.begin(asked),
     };
-    let mut plan = match plan {
+    let mut plan = match plan.inspect_err(|error| ctx.count_error(*error)) {
         Ok(plan) => plan,
-        Err(error) => {
-            ctx.count_error(error);
-            return Reply::Now(empty(version, error, 0, 0));
-        }
+        Err(error) => return Reply::Now(empty(version, error, 0, 0)),
     };
     let gives_durable_ends = is_follower && private_fields::durable_ends(&request).is_some();
     let received_ms = services.partitions.replication().ms_at(ctx.received);
@@ -79,7 +79,8 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     ctx.connection.response_pool.get_or_init(|| services.env.memory().pool(is_follower).clone());
     if ctx.connection.sends_deferred_records {
         ctx.connection.has_follower_fetches.store(is_follower, Ordering::Relaxed);
-        stream_records(&mut plan, verification_time(&services.config.load()));
+        let verification_ms = later_settings(&services.config.load()).ottla_read_verification_ms;
+        stream_records(&mut plan, Duration::from_millis(verification_ms.unsigned_abs()));
     }
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
@@ -109,20 +110,17 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
             Ok(read) => FetchedPartition::of(key, without_gaps(read, gap_format)),
             Err(error) => refused(version, key, error, &mut redirects),
         });
-        let partitions = partitions.inspect(|partition| ctx.count_error(partition.error));
-        let (partitions, nodes) = (partitions.collect(), redirects.nodes());
+        let partitions = partitions.inspect(|partition| ctx.count_error(partition.error)).collect();
+        let nodes = redirects.nodes();
         let response =
             Fetched { throttle_time_ms: 0, error: ErrorCode::None, session_id: plan.session_id, partitions, nodes };
         response.encode_streamed(version, gives_durable_ends, deferred).holding(memory)
     }))
 }
 
-fn verification_time(config: &Config) -> Duration {
-    Duration::from_millis(later_settings(config).ottla_read_verification_ms.unsigned_abs())
-}
-
 fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterImage) -> FetchParams {
-    let (version, config) = (ctx.request.version, ctx.services.config.load());
+    let version = ctx.request.version;
+    let config = ctx.services.config.load();
     let broker_epoch = if version >= 15 { request.replica_state.replica_epoch } else { -1 };
     let follower = (replica >= 0).then_some((BrokerId(replica), broker_epoch));
     let for_consumer = || (config.broker().fetch_max_bytes.max(1024) as usize).min(ctx.fetch_bytes_max());

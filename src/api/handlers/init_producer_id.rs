@@ -29,7 +29,8 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(5);
 
 pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<InitProducerIdResponse> {
-    let (version, services) = (ctx.request.version, ctx.services.clone());
+    let version = ctx.request.version;
+    let services = ctx.services.clone();
     let mut answer = InitProducerIdResponse::default();
     if version >= KNOWS_TWO_PHASE {
         // No transaction of an earlier producer is open.

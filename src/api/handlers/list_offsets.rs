@@ -131,7 +131,8 @@ impl OffsetLookups<'_> {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index)?;
-        let (isolation, leader_only) = (self.isolation, self.leader_only);
+        let isolation = self.isolation;
+        let leader_only = self.leader_only;
         let reader = OffsetReader { isolation, leader_epoch: asked.current_leader_epoch, leader_only };
         match locate(&partition, Lookup { timestamp: asked.timestamp, reader }).await? {
             None if self.ctx.request.version == 0 => {

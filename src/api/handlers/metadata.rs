@@ -43,7 +43,8 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
         Err(code) => return Reply::Now(refused(&request, code)),
     };
     let image = ctx.services.metadata.image();
-    let (listener, rights) = (&*ctx.connection.listener, ctx.rights());
+    let listener = &*ctx.connection.listener;
+    let rights = ctx.rights();
     let view = TopicView { image: &image, listener, version };
     let mut failed = Vec::new();
     let mut pending = None;

@@ -78,8 +78,9 @@ fn reset(ctx: &Context, commit: CommitOffsets) -> BoxFuture<'static, Result<Vec<
     let offsets = commit.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| format!("{}-{}={}", topic.name, partition.index, partition.offset))
     });
-    let (offsets, group, connection): (Vec<String>, _, _) =
-        (offsets.collect(), commit.group.clone(), ctx.connection.clone());
+    let offsets: Vec<String> = offsets.collect();
+    let group = commit.group.clone();
+    let connection = ctx.connection.clone();
     let answer = ctx.services.groups.send(&group, commit);
     Box::pin(ctx.administer(|_, log| async move {
         let outcomes = answer.await?;

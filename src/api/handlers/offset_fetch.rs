@@ -66,7 +66,8 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
         } else if topics.is_none() && !seen.insert(Arc::clone(&group)) {
             Err(ErrorCode::InvalidRequest)
         } else {
-            let (topics, member) = (topics.clone(), member.clone());
+            let topics = topics.clone();
+            let member = member.clone();
             let fetch = FetchOffsets { group: Arc::clone(&group), topics, require_stable, member };
             Ok(ctx.services.groups.send(&group, fetch))
         };

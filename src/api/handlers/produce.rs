@@ -70,7 +70,8 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
     for (mut topic_data, topic) in request.topic_data.into_iter().zip(found) {
         let mut partitions = Vec::with_capacity(topic_data.partition_data.len());
         for data in std::mem::take(&mut topic_data.partition_data) {
-            let (index, sent) = (data.index, SentBatch::of(&data));
+            let index = data.index;
+            let sent = SentBatch::of(&data);
             let gap = gaps.take_before(&topic_data, &sent);
             let mut outcome = match (acks, topic) {
                 (Ok(acks), Ok(topic)) => {
@@ -107,7 +108,8 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
         let items: usize = topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
         ctx.connection.retained_bytes.store(items * RETAINED_BYTES_PER_ITEM, Ordering::Relaxed);
     }
-    let (services, connection) = (ctx.services.clone(), ctx.connection.clone());
+    let services = ctx.services.clone();
+    let connection = ctx.connection.clone();
     Reply::Later(Box::pin(async move {
         connection.timeout(timeout, wait_for_acks(&mut topics)).await;
         respond(&services, &connection.listener, topics).with_throttle_time_ms(wait_ms)

@@ -23,7 +23,8 @@ pub async fn handle(ctx: &Context, request: PushTelemetryRequest) -> Reply<PushT
         return refuse(ErrorCode::InvalidRequest);
     }
     let client = ctx.telemetry_client(instance);
-    let (codec, payload) = (request.compression_type, request.metrics);
+    let codec = request.compression_type;
+    let payload = request.metrics;
     let push = Push {
         subscription_id: request.subscription_id,
         terminating: request.terminating,

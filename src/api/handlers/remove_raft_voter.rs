@@ -20,7 +20,8 @@ pub async fn handle(ctx: &Context, request: RemoveRaftVoterRequest) -> Reply<Rem
         let response = RemoveRaftVoterResponse::default();
         match remove(&services.metadata, &request).await {
             Ok(()) => {
-                let (id, directory) = (request.voter_id, KafkaUuid::from(request.voter_directory_id));
+                let id = request.voter_id;
+                let directory = KafkaUuid::from(request.voter_directory_id);
                 log.note(format_args!("voter {id} with directory {directory} removed"));
                 response.with_error_message(None)
             }

@@ -45,12 +45,13 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
             .min(ctx.fetch_bytes_max()),
         wait_max: millis(request.max_wait_ms),
     };
-    let (is_first, is_final) =
-        (request.share_session_epoch == EPOCH_INITIAL, request.share_session_epoch == EPOCH_FINAL);
+    let is_first = request.share_session_epoch == EPOCH_INITIAL;
+    let is_final = request.share_session_epoch == EPOCH_FINAL;
     let acknowledged = ctx.acknowledge_records(&member, acknowledgements(request), is_renewal);
     let wait_ms = if is_renewal || partitions.is_empty() { 0 } else { ctx.throttle_fetch(0) };
     let has_fetch = !is_renewal && wait_ms == 0;
-    let (image, rights) = (ctx.services.metadata.image(), ctx.rights());
+    let image = ctx.services.metadata.image();
+    let rights = ctx.rights();
     let targets: Vec<ShareTarget> = partitions
         .into_iter()
         .filter(|_| has_fetch)

@@ -39,7 +39,8 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
         return Reply::Now(refused(&rejected));
     }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
-    let (answer, services) = (ctx.services.groups.send(&group, heartbeat), ctx.services.clone());
+    let answer = ctx.services.groups.send(&group, heartbeat);
+    let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {
         match answer.await {
             Ok(Ok(mut alive)) => {

@@ -27,7 +27,8 @@ const ASSIGNOR: &str = "sticky";
 
 /// Describes every group in the order of the request.
 pub async fn handle(ctx: &Context, request: StreamsGroupDescribeRequest) -> Reply<StreamsGroupDescribeResponse> {
-    let (ids, is_served) = (request.group_ids.into_iter(), ctx.services.has_streams_groups());
+    let ids = request.group_ids.into_iter();
+    let is_served = ctx.services.has_streams_groups();
     let outcomes = describe_groups(ctx, ids, DescribeStreamsGroup, is_served, request.include_authorized_operations);
     Reply::Later(Box::pin(async move {
         let described = outcomes.await.into_iter().map(|(group, allowed, outcome)| {

@@ -81,7 +81,8 @@ async fn commit_in_transaction(
     client: &TransactionClient,
     mut commit: CommitOffsets,
 ) -> Result<Vec<TopicOutcome>, ErrorCode> {
-    let (services, group) = (&ctx.services, commit.group.clone());
+    let services = &ctx.services;
+    let group = commit.group.clone();
     let index = services.groups.partition_of(&group).ok_or(ErrorCode::NotCoordinator)?;
     let partition = services.hosted_by_name(&services.metadata.image(), internal_topics::CONSUMER_OFFSETS, index);
     let partition = partition.map_err(|_| ErrorCode::NotCoordinator)?;

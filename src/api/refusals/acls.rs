@@ -60,7 +60,8 @@ impl DeniedClient<'_> {
     /// Keeps that the client got no producer id. Its request names no topic, but an earlier one may have.
     pub(crate) fn note_idempotent_producer(&self) {
         const WRITE: Requirement = Operation::Write.on(ResourceType::Topic).or_on_cluster(Operation::IdempotentWrite);
-        let (key, refusals) = (self.key(ResourceType::Cluster, CLUSTER_NAME), &self.services.refusals);
+        let key = self.key(ResourceType::Cluster, CLUSTER_NAME);
+        let refusals = &self.services.refusals;
         refusals.note(key, self.limit, || {
             let principal = &self.requester.principal;
             let reason = format!(

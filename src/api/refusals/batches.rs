@@ -61,7 +61,8 @@ fn too_large(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &Ap
     };
     let (name, Some(header)) = (&topic.name, sent.header) else { return invalid(topic, partition, sent, refused) };
     if usize::try_from(limit).is_ok_and(|limit| header.size_bytes() <= limit) {
-        let (bytes, why) = (grouped(sent.bytes as u64), refused.message.trim_end_matches('.'));
+        let bytes = grouped(sent.bytes as u64);
+        let why = refused.message.trim_end_matches('.');
         let reason = format!("A batch of {bytes} bytes for {name} is too large after decoding or recompression: {why}");
         return reason.into();
     }
@@ -80,7 +81,8 @@ fn too_large(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &Ap
 }
 
 fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &AppendRefused) -> RefusalGrounds {
-    let (name, wanted) = (format!("{}-{}", topic.name, sent.partition), partition.settings().min_insync_replicas);
+    let name = format!("{}-{}", topic.name, sent.partition);
+    let wanted = partition.settings().min_insync_replicas;
     let counts = topic.partition(sent.partition).map(|it| (it.isr.len(), it.replicas.len()));
     let reason = match counts {
         Some((in_sync, all)) if in_sync < usize::try_from(wanted).unwrap_or(0).min(all) => {
@@ -106,7 +108,8 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
         let newer = known.filter(|known| known.epoch > epoch).map(|known| {
             format!(", but the partition already has records from this producer with epoch {}", known.epoch)
         });
-        let (why, newer) = (reason_of(refused.code).map_or("", |(_, why)| why), newer.unwrap_or_default());
+        let why = reason_of(refused.code).map_or("", |(_, why)| why);
+        let newer = newer.unwrap_or_default();
         return format!("Producer {id} sent a batch with epoch {epoch} to {name}{newer}. {why}").into();
     }
     let expected = known.map(|known| if known.epoch == epoch { known.last_sequence.wrapping_add(1).max(0) } else { 0 });

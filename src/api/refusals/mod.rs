@@ -33,7 +33,8 @@ use ottla_wire::reply::{Body, Response, ResponseTo};
 impl Connection {
     /// Keeps the refusal of a frame that announces `size` bytes, where `bytes_max` are allowed.
     pub fn note_refused_frame(&self, refusals: &Refusals, size: i32, bytes_max: usize, api_key: Option<i16>) {
-        let (principal, is_open) = (self.principal(), self.is_open());
+        let principal = self.principal();
+        let is_open = self.is_open();
         let [bytes, most] = [grouped(size), grouped(bytes_max as u64)];
         let proxied = ottla_config::unexpected_proxy_header(&size.to_be_bytes());
         let (error, reason) = match size.to_be_bytes() {
@@ -84,7 +85,8 @@ impl Services {
         let error = if unserved.is_some() { ErrorCode::UnsupportedVersion } else { ErrorCode::InvalidRequest };
         let client_id = head.as_ref().filter(|_| api.is_some()).map_or("", |head| &head.client_id);
         let cure = unserved.and_then(UnservedVersion::cure).map_or(String::new(), |cure| format!(". {cure}"));
-        let (shown, peer) = (clipped(client_id, NAME_BYTES_MAX), connection.peer);
+        let shown = clipped(client_id, NAME_BYTES_MAX);
+        let peer = connection.peer;
         tracing::info!(connection = connection.id, %peer, client_id = ?shown, "connection closed: {why}{cure}");
         let key = connection.refusal(client_id, api.map_or(NO_API, |api| api.name), error.name());
         let explain = || match unserved {
@@ -187,7 +189,8 @@ impl Context {
     /// Keeps that a quota makes the client wait.
     pub(crate) fn note_throttle(&self, resource: Resource, wait_ms: u64) {
         self.registered().inspect(|client| client.throttled(wait_ms));
-        let (key, quotas) = (resource.key(), &self.services.quotas);
+        let key = resource.key();
+        let quotas = &self.services.quotas;
         let Some((account, bound)) = quotas.bound_of(resource, &self.principal.name, &self.request.client_id) else {
             return;
         };
@@ -213,7 +216,8 @@ impl Context {
 
 /// What an error code says by itself, and the type of resource that it is about.
 fn reason_of(code: ErrorCode) -> Option<(Option<ResourceType>, &'static str)> {
-    let (group, transaction) = (Some(ResourceType::Group), Some(ResourceType::TransactionalId));
+    let group = Some(ResourceType::Group);
+    let transaction = Some(ResourceType::TransactionalId);
     Some(match code {
         ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => (
             transaction,

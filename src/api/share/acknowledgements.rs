@@ -46,7 +46,8 @@ impl Context {
         acknowledgements: Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)>,
         is_renewal: bool,
     ) -> BoxFuture<'static, AcknowledgedPartitions> {
-        let (image, rights) = (self.services.metadata.image(), self.rights());
+        let image = self.services.metadata.image();
+        let rights = self.rights();
         let written = acknowledgements.into_iter().map(|(id, batches)| {
             let acknowledgements = check_partition(&image, &rights, id).and_then(|()| read(&batches, is_renewal));
             let written = acknowledgements
@@ -71,7 +72,8 @@ pub fn check_partition(image: &ClusterImage, rights: &Rights, id: TopicIdPartiti
 
 /// Checks and reads the acknowledgements for one partition.
 fn read(batches: &[AcknowledgementBatch], is_renewal: bool) -> Result<Vec<Acknowledgement>, ErrorCode> {
-    let (mut read, mut next): (Vec<Acknowledgement>, Offset) = (Vec::new(), 0);
+    let mut read: Vec<Acknowledgement> = Vec::new();
+    let mut next: Offset = 0;
     for AcknowledgementBatch { first, last, types } in batches {
         let count = last.checked_sub(*first).and_then(|length| usize::try_from(length).ok()).map(|length| length + 1);
         let is_sound = *first >= next && *last < Offset::MAX && (types.len() == 1 || Some(types.len()) == count);

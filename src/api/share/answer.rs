@@ -72,7 +72,8 @@ impl ShareFetchAnswer {
                 answer.leader = Some(redirects.leader(id.topic, id.partition).unwrap_or((BrokerId(-1), -1)));
             }
         }
-        let (partitions, nodes) = (partitions.into_iter().collect(), redirects.nodes());
+        let partitions = partitions.into_iter().collect();
+        let nodes = redirects.nodes();
         ShareFetchAnswer { throttle_time_ms, error: ErrorCode::None.into(), lock_ms, partitions, nodes }
     }
 

@@ -29,7 +29,8 @@ impl Env {
         }
         let woken = Arc::new(AsideWaker::default());
         loop {
-            let (env, waker) = (self.clone(), Waker::from(Arc::clone(&woken)));
+            let env = self.clone();
+            let waker = Waker::from(Arc::clone(&woken));
             let step = tokio::spawn(async move {
                 let _turn = env.0.aside_turns.acquire().await;
                 env.priority_blocking(move || (future.as_mut().poll(&mut Context::from_waker(&waker)), future)).await
@@ -71,7 +72,9 @@ mod tests {
     /// The runtime has one thread, which must be free for the second half.
     #[tokio::test]
     async fn a_long_poll_leaves_the_runtime_free() {
-        let (env, (began, has_begun), (send, receive)) = (Env::real(), oneshot::channel(), std::sync::mpsc::channel());
+        let env = Env::real();
+        let (began, has_begun) = oneshot::channel();
+        let (send, receive) = std::sync::mpsc::channel();
         let long = env.aside(async move { began.send(()).ok().and_then(|()| receive.recv().ok()) });
         let other = async { has_begun.await.map(|()| send.send(7)) };
         assert_eq!(tokio::join!(long, other).0, Some(7));
@@ -81,7 +84,9 @@ mod tests {
     async fn more_futures_than_turns_can_await_each_other_and_timers() {
         let env = Env::real();
         let nested = |number| {
-            let (outer, middle, inner) = (env.clone(), env.clone(), env.clone());
+            let outer = env.clone();
+            let middle = env.clone();
+            let inner = env.clone();
             let innermost = async move {
                 inner.sleep(Duration::from_millis(1)).await;
                 inner.make_way().await;
@@ -97,7 +102,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_future_that_waits_delays_no_end_and_goes_with_its_caller() {
-        let (env, (began, has_begun), (held, is_dropped)) = (Env::real(), oneshot::channel(), oneshot::channel::<()>());
+        let env = Env::real();
+        let (began, has_begun) = oneshot::channel();
+        let (held, is_dropped) = oneshot::channel::<()>();
         let waiting = async move {
             let _held = (held, began.send(()));
             std::future::pending::<()>().await;

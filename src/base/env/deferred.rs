@@ -62,7 +62,8 @@ mod tests {
 
     /// True if `notify` wakes a thread that waits.
     fn wakes(notify: impl FnOnce(&Arc<Condvar>) + Send) -> bool {
-        let (lock, signal) = (Mutex::new(()), Arc::default());
+        let lock = Mutex::new(());
+        let signal = Arc::default();
         std::thread::scope(|scope| {
             let mut waiting = lock.lock();
             scope.spawn(|| {

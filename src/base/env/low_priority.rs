@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn tasks_are_dropped_when_the_main_runtime_ends() {
-        let (env, main) = (Env::real(), Builder::new_current_thread().enable_all().build().unwrap());
+        let env = Env::real();
+        let main = Builder::new_current_thread().enable_all().build().unwrap();
         let (held, dropped) = mpsc::channel::<()>();
         let task = async move {
             let _held = held;

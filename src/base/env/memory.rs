@@ -70,7 +70,8 @@ impl Net for Host {
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
         Box::pin(async move {
-            let (there, back) = ((self.name.clone(), host.to_owned()), (host.to_owned(), self.name.clone()));
+            let there = (self.name.clone(), host.to_owned());
+            let back = (host.to_owned(), self.name.clone());
             let cut = &self.network.cut;
             for link in [&there, &back] {
                 // The sender is in `self`: it cannot have gone.
@@ -82,7 +83,8 @@ impl Net for Host {
             let (near, near_end) = duplex(BUFFER_BYTES);
             let (far, far_end) = duplex(BUFFER_BYTES);
             listener.send(far).await.map_err(|_| refused())?;
-            let ((near_in, near_out), (far_in, far_out)) = (split(near_end), split(far_end));
+            let (near_in, near_out) = split(near_end);
+            let (far_in, far_out) = split(far_end);
             tokio::spawn(carry(there, cut.subscribe(), near_in, far_out));
             tokio::spawn(carry(back, cut.subscribe(), far_in, near_out));
             Ok(Box::new(near) as Box<dyn Duplex>)

@@ -15,7 +15,8 @@ pub struct ReusedTimer(Option<Pin<Box<Sleep>>>);
 impl ReusedTimer {
     /// The output of `future`, or `None` once it has waited for `limit`, if there is one.
     pub async fn timeout<F: Future>(&mut self, limit: Option<Duration>, future: F) -> Option<F::Output> {
-        let (mut future, mut is_set) = (pin!(future), false);
+        let mut future = pin!(future);
+        let mut is_set = false;
         let limited = poll_fn(|context| {
             if let Poll::Ready(output) = future.as_mut().poll(context) {
                 return Poll::Ready(Some(output));

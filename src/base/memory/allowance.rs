@@ -25,7 +25,8 @@ struct AddedState {
 impl StateAllowance {
     /// True if `owner` may add `more` to `used`, which is then counted for it.
     pub fn admit(&self, owner: &str, more: usize, (used, limit): (usize, usize)) -> bool {
-        let (after, mut added) = (used.saturating_add(more), self.0.lock());
+        let after = used.saturating_add(more);
+        let mut added = self.0.lock();
         if after <= limit / 2 {
             *added = AddedState::default();
             return true;
@@ -66,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_principal_that_fills_the_limit_leaves_a_part_to_others() {
-        let (allowance, mut used) = (StateAllowance::default(), 0);
+        let allowance = StateAllowance::default();
+        let mut used = 0;
         let reached = ["a", "b", "a", "c", ""].map(|owner| {
             while allowance.admit(owner, 1, (used, 1000)) {
                 used += 1;

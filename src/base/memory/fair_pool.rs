@@ -191,8 +191,11 @@ mod tests {
 
     #[test]
     fn a_waiter_at_its_limit_holds_up_no_other() {
-        let (pool, greedy, modest) = (FairPool::new(10), "greedy".into(), "modest".into());
-        let (_most, rest) = (pool.try_take(&greedy, 8).unwrap(), fill(&pool, ""));
+        let pool = FairPool::new(10);
+        let greedy = "greedy".into();
+        let modest = "modest".into();
+        let _most = pool.try_take(&greedy, 8).unwrap();
+        let rest = fill(&pool, "");
         let mut waiters = [&greedy, &modest, &modest].map(|owner| Some(Box::pin(pool.take(owner, 1))));
         assert!(waiters.iter_mut().flatten().all(|waiter| waiter.now_or_never().is_none()));
         waiters[1] = None;

@@ -153,7 +153,8 @@ pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Re
 /// report it.
 fn direct_alignment(file: &File) -> Option<usize> {
     let told = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).ok()?;
-    let (offset, memory) = (told.stx_dio_offset_align, told.stx_dio_mem_align);
+    let offset = told.stx_dio_offset_align;
+    let memory = told.stx_dio_mem_align;
     let alignment = if offset == 0 { 0 } else { offset.max(memory) };
     (told.stx_mask & StatxFlags::DIOALIGN.bits() != 0).then_some(alignment as usize)
 }

@@ -83,11 +83,13 @@ fn requester(client: &str) -> Requester {
 
 #[test]
 fn a_client_has_the_acls_of_its_roles_and_groups() {
-    let (operation, resource_type) = (Operation::Write, ResourceType::Topic);
+    let operation = Operation::Write;
+    let resource_type = ResourceType::Topic;
     let question = Question { operation, resource_type, name: "orders", is_explicit: true };
     let super_users = ["Role:root", "Group:root"].map(String::from);
     for (acls, client, expected) in TABLE {
-        let (image, requester) = (image(acls), requester(client));
+        let image = image(acls);
+        let requester = requester(client);
         // The topic has ACLs, so this setting opens nothing, and it gives no role.
         for allows_without_acl in [false, true] {
             let settings = AuthorizerSettings {

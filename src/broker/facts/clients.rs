@@ -133,7 +133,8 @@ impl ClientEntry {
         let activity = self.activity.lock();
         let Some(id) = topic else { return Some(activity.clone()) };
         let topics = [(id, *activity.topics.get(&id)?)].into();
-        let (apis, names) = (activity.apis.clone(), activity.names.clone());
+        let apis = activity.apis.clone();
+        let names = activity.names.clone();
         Some(ClientActivity { topics, has_more_topics: false, apis, names, ..*activity })
     }
 }
@@ -145,7 +146,8 @@ impl RegisteredClient {
 
     pub fn requested(&self, api_key: i16, version: i16, at: Instant) {
         let mut activity = self.entry.activity.lock();
-        (activity.requests, activity.last_request) = (activity.requests + 1, Some(at));
+        activity.requests = activity.requests + 1;
+        activity.last_request = Some(at);
         activity.apis.insert((api_key, version));
     }
 
@@ -154,13 +156,15 @@ impl RegisteredClient {
         let mut activity = self.entry.activity.lock();
         activity.written_bytes += bytes as u64;
         if let Some(traffic) = self.traffic(&mut activity, topic) {
-            (traffic.written_bytes, traffic.last_write) = (traffic.written_bytes + bytes as u64, Some(at));
+            traffic.written_bytes = traffic.written_bytes + bytes as u64;
+            traffic.last_write = Some(at);
         }
     }
 
     /// Notes topics that the client fetches, and may.
     pub fn reads(&self, topics: impl Iterator<Item = TopicId>) {
-        let (mut activity, mut last) = (self.entry.activity.lock(), None);
+        let mut activity = self.entry.activity.lock();
+        let mut last = None;
         for topic in topics.filter(|topic| last.replace(*topic) != Some(*topic)) {
             if let Some(traffic) = self.traffic(&mut activity, topic) {
                 traffic.is_read = true;
@@ -230,7 +234,9 @@ mod tests {
 
     fn register(registry: &Arc<ClientRegistry>, now: Instant) -> RegisteredClient {
         let (client_id, software, software_version, channel) = Default::default();
-        let (principal, host, since) = (Arc::new(Principal::anonymous()), [10, 0, 0, 1].into(), (now, 0));
+        let principal = Arc::new(Principal::anonymous());
+        let host = [10, 0, 0, 1].into();
+        let since = (now, 0);
         registry.register(ClientIdentity { principal, client_id, software, software_version, host, channel, since })
     }
 
@@ -240,7 +246,8 @@ mod tests {
 
     #[tokio::test]
     async fn connections_are_bounded_and_leave_with_their_end() {
-        let (registry, now) = (Arc::<ClientRegistry>::default(), Env::real().now());
+        let registry = Arc::<ClientRegistry>::default();
+        let now = Env::real().now();
         let open: Vec<_> = (0..=CONNECTIONS_MAX).map(|_| register(&registry, now)).collect();
         assert_eq!((registry.entries().len(), registry.has_more()), (CONNECTIONS_MAX, true));
         drop(open);
@@ -249,7 +256,8 @@ mod tests {
 
     #[tokio::test]
     async fn topics_are_bounded_for_one_connection_and_for_all() {
-        let (registry, now) = (Arc::<ClientRegistry>::default(), Env::real().now());
+        let registry = Arc::<ClientRegistry>::default();
+        let now = Env::real().now();
         let kept = |client: &RegisteredClient| {
             client.reads(topics(TOPICS_MAX + 1));
             client.entry.activity(None).map(|activity| (activity.topics.len(), activity.has_more_topics))
@@ -265,7 +273,8 @@ mod tests {
     #[tokio::test]
     async fn deleted_topics_make_room_for_new_ones() {
         let registry = Arc::<ClientRegistry>::default();
-        let (client, newest) = (register(&registry, Env::real().now()), topics(TOPICS_MAX + 1).last());
+        let client = register(&registry, Env::real().now());
+        let newest = topics(TOPICS_MAX + 1).last();
         client.reads(topics(TOPICS_MAX + 1));
         assert!(client.entry.activity(newest).is_none() && client.entry.has_more_topics());
         registry.forget_deleted_topics(|id| Some(id) == newest);

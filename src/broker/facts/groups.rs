@@ -126,11 +126,13 @@ impl GroupLags {
         let only = inquiry.topic.as_deref();
         let asked = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
         let (mut shards, is_loading) = self.ready_shards().await;
-        let (mut page, mut waits) = (GroupPage { is_loading, ..GroupPage::default() }, LagWaits::new(STEP_TIMEOUT));
+        let mut page = GroupPage { is_loading, ..GroupPage::default() };
+        let mut waits = LagWaits::new(STEP_TIMEOUT);
         while !shards.is_empty() {
             let (mut standings, is_incomplete) = self.next_standings(&mut shards, &asked).await;
             standings.retain(|standing| groups(&standing.listed.group));
-            let (measured, now) = (self.measure(standings, topics, &mut waits).await, self.env.wall_ms());
+            let measured = self.measure(standings, topics, &mut waits).await;
+            let now = self.env.wall_ms();
             let overviews = measured.into_iter().map(|group| group.overview(now));
             page.add(inquiry, overviews.filter(|overview| only.is_none() || overview.topic_count > 0));
             page.is_loading |= is_incomplete;
@@ -179,7 +181,8 @@ impl GroupLags {
 
     /// Samples the requested groups, and as many others as one batch holds.
     async fn sample_history(&self) {
-        let (mut shards, now) = (self.ready_shards().await.0, self.env.wall_ms());
+        let mut shards = self.ready_shards().await.0;
+        let now = self.env.wall_ms();
         let requested = self.history.lock().requested(now);
         let mut standings = self.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
         standings.retain(|it| it.members > 0 || self.history.lock().follows(&it.listed.group, now));
@@ -212,7 +215,9 @@ impl GroupLags {
         shards: &mut Vec<PartitionIndex>,
         asked: &ReadGroupStandings,
     ) -> (Vec<GroupStanding>, bool) {
-        let (mut standings, mut entries, mut is_incomplete) = (Vec::new(), 0, false);
+        let mut standings = Vec::new();
+        let mut entries = 0;
+        let mut is_incomplete = false;
         while entries < BATCH_ENTRIES
             && let Some(shard) = shards.pop()
         {
@@ -300,7 +305,9 @@ impl GroupLags {
         let GroupStanding { listed, shared, .. } = &group.standing;
         let ids: Vec<TopicIdPartition> = shared.iter().map(|shared| shared.id).collect();
         let progress = self.share_offsets.progress_with_counts(&listed.group, &ids).await;
-        let (mut hasher, mut paces, now) = (DefaultHasher::new(), self.share_paces.lock(), self.env.wall_ms());
+        let mut hasher = DefaultHasher::new();
+        let mut paces = self.share_paces.lock();
+        let now = self.env.wall_ms();
         listed.group.hash(&mut hasher);
         for (shared, (progress, finished)) in shared.iter().zip(progress).filter(|(_, (it, _))| it.start >= 0) {
             // One long job holds the start offset, while the group goes on finishing others.
@@ -311,7 +318,8 @@ impl GroupLags {
             if paces.len() < SHARE_PACES_MAX {
                 paces.insert(key, pace);
             }
-            let (topic, offset) = (shared.topic.clone(), progress.start);
+            let topic = shared.topic.clone();
+            let offset = progress.start;
             let at = PacedOffset { topic, id: shared.id, offset, pace: Some(pace) };
             let undone = Some(progress.lag).filter(|lag| *lag >= 0);
             group.partitions.push(MeasuredPartition { at, undone, unread: None });

@@ -74,7 +74,8 @@ impl PacedLag {
     }
 
     fn plus(self, other: PacedLag) -> PacedLag {
-        let (a, b) = (self.lag, other.lag);
+        let a = self.lag;
+        let b = other.lag;
         let sooner = if b.deletion_ms.is_some_and(|ms| a.deletion_ms.is_none_or(|other| ms < other)) { b } else { a };
         let lag = GroupLag {
             offsets: a.offsets.zip(b.offsets).map(|(a, b)| a.saturating_add(b)),
@@ -111,7 +112,8 @@ mod tests {
 
     /// The log holds the offsets from 100 to 1,000, and its first unread record is of this age.
     fn unread(age_ms: i64, written: f64) -> UnreadRecords {
-        let (age_ms, written_per_second) = (Some(age_ms), Some(written));
+        let age_ms = Some(age_ms);
+        let written_per_second = Some(written);
         UnreadRecords { start: 100, end: 1000, has_record: true, age_ms, written_per_second, ..Default::default() }
     }
 
@@ -150,7 +152,8 @@ mod tests {
         let part = |offset, read| PacedLag::new(offset, Some(read), None, &unread(90_000, 10.0));
         let bound = |part| PacedLag::lower_bound(PacedLag::sum(&[part]));
         assert_eq!(bound(part(1000, 0.0)), GroupLag::default());
-        let (shrinking, growing) = (bound(part(400, 30.0)), bound(part(400, 5.0)));
+        let shrinking = bound(part(400, 30.0));
+        let growing = bound(part(400, 5.0));
         assert_eq!((shrinking.offsets, shrinking.trend, shrinking.catch_up_ms), (Some(600), LagTrend::Unknown, None));
         assert_eq!(growing.trend, LagTrend::Growing);
         let mixed = PacedLag::sum(&[part(400, 90.0), part(400, 5.0)]);
@@ -171,8 +174,8 @@ mod tests {
     fn a_sum_has_the_oldest_record_and_the_first_deletion() {
         let by_time = UnreadRecords { too_old_in_ms: Some(9000), too_much_in_ms: Some(9500), ..unread(90_000, 0.0) };
         let by_size = UnreadRecords { too_old_in_ms: Some(9999), too_much_in_ms: Some(800), ..unread(5000, 10.0) };
-        let (stalled, fast) =
-            (PacedLag::new(90, Some(0.0), None, &by_time), PacedLag::new(900, Some(50.0), None, &by_size));
+        let stalled = PacedLag::new(90, Some(0.0), None, &by_time);
+        let fast = PacedLag::new(900, Some(50.0), None, &by_size);
         let expected = GroupLag {
             offsets: Some(1000),
             time_ms: Some(90_000),

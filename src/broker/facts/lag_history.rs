@@ -72,7 +72,8 @@ impl LagHistory {
     /// their samples while there is room, because their shard may only have been slow.
     pub(super) fn add(&mut self, now: WallMillis, mut sampled: Vec<(GroupId, usize, TopicLags)>) {
         sampled.sort_by_key(|(id, ..)| Reverse((self.requested.get(id).copied(), self.groups.contains_key(id))));
-        let (mut earlier, mut series) = (std::mem::take(&mut self.groups), 0);
+        let mut earlier = std::mem::take(&mut self.groups);
+        let mut series = 0;
         for (id, members, lags) in sampled {
             if lags.is_empty() || series + lags.len() > SERIES_MAX {
                 continue;
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_group_is_followed_for_an_hour_after_its_last_member_left() {
-        let (mut history, start) = (LagHistory::default(), 10 * KEPT_MS);
+        let mut history = LagHistory::default();
+        let start = 10 * KEPT_MS;
         for step in 0..500 {
             history
                 .add(start + step * LAG_HISTORY_STEP_MS, vec![sample("g", usize::from(step == 0), &[("a", Some(1))])]);

@@ -100,13 +100,15 @@ impl Refusals {
     /// Counts a refusal. `explain` is called if its row is new or old enough, and `limit` admits it: one request can
     /// name thousands of topics.
     pub fn note(&self, key: RefusalKey<'_>, limit: Option<&AuditLimit>, explain: impl FnOnce() -> RefusalGrounds) {
-        let (place, now_ms) = (RefusalPlace::of(&key), self.env.wall_ms());
+        let place = RefusalPlace::of(&key);
+        let now_ms = self.env.wall_ms();
         let is_admitted = || limit.is_none_or(|limit| limit.admit(self.env.now()).is_some());
         let is_counted = {
             let mut table = self.table.lock();
             match table.rows.get_mut(&place) {
                 Some(row) => {
-                    (row.refused.count, row.refused.last_ms) = (row.refused.count + 1, now_ms);
+                    row.refused.count = row.refused.count + 1;
+                    row.refused.last_ms = now_ms;
                     if (0..EXPLANATION_LIFE_MS).contains(&(now_ms - row.explained_ms)) || !is_admitted() {
                         return;
                     }
@@ -136,7 +138,8 @@ impl Refusals {
 
     /// The topic that the client of `key` has named and was last denied.
     pub fn denied_topic(&self, key: &RefusalKey<'_>) -> Option<String> {
-        let (place, table) = (RefusalPlace::of(key), self.table.lock());
+        let place = RefusalPlace::of(key);
+        let table = self.table.lock();
         let rows = table.rows.range(RefusalPlace { rest: 0, ..place }..=RefusalPlace { rest: u64::MAX, ..place });
         let is_of_topic = |row: &&KeptRefusal| row.refused.resource_type == ResourceType::Topic.name() && !row.is_by_id;
         let rows = rows.map(|(_, row)| row).filter(is_of_topic).filter(|row| row.denied.is_some());
@@ -145,7 +148,8 @@ impl Refusals {
 
     /// The rows of one principal, or all.
     pub fn rows(&self, of: Option<&Principal>) -> Vec<KeptRefusal> {
-        let (wanted, table) = (of.map(|principal| hash_of_principal(Some(principal))), self.table.lock());
+        let wanted = of.map(|principal| hash_of_principal(Some(principal)));
+        let table = self.table.lock();
         let rows = table.rows.iter().filter(|(place, _)| wanted.is_none_or(|wanted| wanted == place.principal));
         rows.map(|(_, row)| row.clone()).collect()
     }
@@ -243,7 +247,8 @@ mod tests {
         topic: &str,
         limit: Option<&AuditLimit>,
     ) {
-        let (principal, host) = (Principal::user(user), IpAddr::from([1, 0, 0, 0, 0, 0, 0, host]));
+        let principal = Principal::user(user);
+        let host = IpAddr::from([1, 0, 0, 0, 0, 0, 0, host]);
         let resource = Some((ResourceType::Topic, topic));
         let key = RefusalKey { principal: Some(&principal), client_id, host, api: "Produce", resource, error: "E" };
         refusals.note(key, limit, || format!("because of {topic}").into());
@@ -273,7 +278,8 @@ mod tests {
 
     #[tokio::test]
     async fn beyond_its_limit_a_connection_only_counts() {
-        let (refusals, limit) = (Refusals::new(&Env::real()), AuditLimit::one_in(Duration::from_secs(3600)));
+        let refusals = Refusals::new(&Env::real());
+        let limit = AuditLimit::one_in(Duration::from_secs(3600));
         ["t", "u", "t", "t"].into_iter().for_each(|topic| refuse(&refusals, ("a", 1, "c"), topic, Some(&limit)));
         let rows: Vec<_> = refusals.rows(None).into_iter().map(|row| (row.refused.reason, row.refused.count)).collect();
         assert_eq!((rows, refusals.left_out()), (vec![("because of t".to_owned(), 3)], 1));
@@ -281,7 +287,8 @@ mod tests {
 
     #[tokio::test]
     async fn long_names_are_cut_and_still_tell_principals_apart() {
-        let (refusals, long) = (Refusals::new(&Env::real()), "é".repeat(16_000));
+        let refusals = Refusals::new(&Env::real());
+        let long = "é".repeat(16_000);
         refuse(&refusals, (&long, 1, &long), &long, None);
         let own = refusals.rows(Some(&Principal::user(&long)));
         let RefusedRequest { principal, client_id, resource, reason, .. } = &own[0].refused;

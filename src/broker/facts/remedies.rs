@@ -30,7 +30,8 @@ pub struct AclDenial<'a> {
 
 impl AclDenial<'_> {
     pub fn reason(&self) -> String {
-        let (principal, operation) = (clipped(&self.requester.principal.to_string(), NAME_BYTES_MAX), self.operation);
+        let principal = clipped(&self.requester.principal.to_string(), NAME_BYTES_MAX);
+        let operation = self.operation;
         let resource = resource_text(self.resource_type, PatternType::Literal, self.name);
         let Some(Acl { pattern, rule }) = self.denials(&[operation]).into_iter().next() else {
             let note = match operation {
@@ -127,7 +128,8 @@ pub fn clipped(text: &str, bytes_max: usize) -> String {
 }
 
 fn removal(Acl { pattern, rule }: &Acl) -> Option<String> {
-    let (principal, operation) = (flag("--principal", &rule.principal)?, operation_word(rule.operation));
+    let principal = flag("--principal", &rule.principal)?;
+    let operation = operation_word(rule.operation);
     let resource = resource_flag(pattern.resource_type, &pattern.name)?;
     let prefixed = if pattern.pattern_type == PatternType::Prefixed { " --prefixed" } else { "" };
     let host = if rule.host == WILDCARD { String::new() } else { format!(" {}", flag("--host", &rule.host)?) };
@@ -149,7 +151,8 @@ fn resource_flag(resource_type: ResourceType, name: &str) -> Option<String> {
 }
 
 fn resource_text(resource_type: ResourceType, pattern_type: PatternType, name: &str) -> String {
-    let (noun, name) = (resource_type.name().to_lowercase().replace('_', " "), clipped(name, NAME_BYTES_MAX));
+    let noun = resource_type.name().to_lowercase().replace('_', " ");
+    let name = clipped(name, NAME_BYTES_MAX);
     match pattern_type {
         _ if resource_type == ResourceType::Cluster => "the cluster".into(),
         PatternType::Prefixed => format!("every {noun} with prefix {name}"),
@@ -180,7 +183,8 @@ mod tests {
         let requester = &Requester { principal, host: [10, 0, 0, 1].into(), request: "Metadata" };
         let holds = |acl: &Acl, operation| [Operation::All, operation].contains(&acl.rule.operation);
         let matching = &|operation| acls.iter().filter(|acl| holds(acl, operation)).cloned().collect();
-        let (operation, resource_type) = (Operation::Describe, ResourceType::Topic);
+        let operation = Operation::Describe;
+        let resource_type = ResourceType::Topic;
         let denial = AclDenial { requester, client_id, operation, resource_type, name, matching, closing_acls };
         let commands = denial.remedies().into_iter().flat_map(|remedy| remedy.commands);
         std::iter::once(denial.reason()).chain(commands).collect()
@@ -200,10 +204,12 @@ mod tests {
 
     #[test]
     fn a_denial_is_removed_and_a_right_added_only_if_it_is_missing() {
-        let (deny, allow) = (acl(Permission::Deny, Operation::All), acl(Permission::Allow, Operation::Write));
+        let deny = acl(Permission::Deny, Operation::All);
+        let allow = acl(Permission::Allow, Operation::Write);
         let reason = "An ACL denies User:a Describe permission on topic orders: \
                       DENY All on every topic with prefix o for Role:r from 10.0.0.0/8";
-        let (producer, both) = (("a", "producer-1"), [deny, allow]);
+        let producer = ("a", "producer-1");
+        let both = [deny, allow];
         assert_eq!(advice(producer, "orders", &both, None), [reason, REMOVE]);
         assert_eq!(advice(producer, "orders", &both[..1], None), [reason, REMOVE, ADD]);
         assert_eq!(advice(producer, "orders", &both[..1], Some(1)), [reason, REMOVE], "the topic is open without it");

@@ -94,7 +94,8 @@ impl UnreadLookups {
         behind.sort_by_key(|log| log.end() - log.from > 1);
         self.known.lock().begin(&behind, self.env.wall_ms());
         self.env.timeout(READ_TIMEOUT, self.learn(&behind)).await;
-        let (known, now) = (self.known.lock(), self.env.wall_ms());
+        let known = self.known.lock();
+        let now = self.env.wall_ms();
         logs.iter().map(|log| log.as_ref().map(|log| known.unread(log, now))).collect()
     }
 
@@ -153,7 +154,8 @@ impl UnreadLookups {
 
     /// Takes the timestamps in the log for the times of writing, until questions have sampled its end.
     async fn estimate_pace(&self, log: &UnreadLog) {
-        let (now, isolation) = (self.env.wall_ms(), Isolation::ReadUncommitted);
+        let now = self.env.wall_ms();
+        let isolation = Isolation::ReadUncommitted;
         let reader = OffsetReader { isolation, leader_epoch: -1, leader_only: true };
         let lookup = log.partition.offset_for_timestamp(now - FIRST_PACE_MS, reader);
         let is_tiered = log.partition.is_only_in_tier(log.offsets.log_start);

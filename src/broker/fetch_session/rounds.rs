@@ -33,7 +33,9 @@ impl FetchReader {
     /// The reader of a request with these parameters, under the ACLs of `image`.
     pub fn new(principal: &Arc<Principal>, image: &ClusterImage, params: &FetchParams) -> FetchReader {
         let FetchParams { follower, isolation, leader_only, .. } = *params;
-        let (principal, acls, rack_brokers) = (principal.clone(), image.acls.clone(), params.rack_brokers.clone());
+        let principal = principal.clone();
+        let acls = image.acls.clone();
+        let rack_brokers = params.rack_brokers.clone();
         FetchReader { principal, acls, follower, isolation, leader_only, rack_brokers }
     }
 }
@@ -99,7 +101,9 @@ impl FetchPlan {
         is_incremental: bool,
         wanted: Vec<(FetchKey, PartitionFetch)>,
     ) -> FetchPlan {
-        let (session_id, next_epoch, session) = (session.id, session.next_epoch, Some(shared.clone()));
+        let session_id = session.id;
+        let next_epoch = session.next_epoch;
+        let session = Some(shared.clone());
         FetchPlan { session_id, session, next_epoch, is_incremental, wanted, idle: Vec::new(), streamed: None }
     }
 
@@ -120,7 +124,8 @@ impl FetchPlan {
         let news = session.lock().news_for(reader);
         news.note_fetch(now_ms);
         let deadline = env.now() + params.wait_max;
-        let (mut is_first, mut is_last) = (true, params.wait_max.is_zero());
+        let mut is_first = true;
+        let mut is_last = params.wait_max.is_zero();
         loop {
             is_last |= !self.take_news(&mut session.lock(), &news);
             let targets = find(&self.wanted);

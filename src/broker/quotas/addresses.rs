@@ -24,7 +24,8 @@ pub struct AddressLimits {
 impl AddressLimits {
     /// The quotas of the cluster, and those of host names, which must be resolved.
     pub fn of(quotas: &ClientQuotas) -> (AddressLimits, BTreeMap<String, f64>) {
-        let (mut limits, mut names) = (AddressLimits::default(), BTreeMap::new());
+        let mut limits = AddressLimits::default();
+        let mut names = BTreeMap::new();
         for (entity, quotas) in quotas.iter() {
             let (QuotaEntity::Ip(name), Some(value)) = (entity, quotas.get(CONNECTION_CREATION_RATE)) else { continue };
             match name.as_ref().map(|name| (name, name.parse::<IpAddr>())) {

@@ -170,7 +170,8 @@ fn roomier(meters: &ByAccount) -> ByAccount {
     let surplus = meters.len() / 10 + 1;
     let mut used_ms: Vec<u64> = meters.values().map(|meter| meter.used_ms.load(Ordering::Relaxed)).collect();
     used_ms.sort_unstable();
-    let (oldest_ms, mut goes) = (used_ms[surplus - 1], surplus);
+    let oldest_ms = used_ms[surplus - 1];
+    let mut goes = surplus;
     kept(meters, |meter| {
         let stays = goes == 0 || meter.used_ms.load(Ordering::Relaxed) > oldest_ms;
         goes -= usize::from(!stays);

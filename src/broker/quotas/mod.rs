@@ -124,7 +124,8 @@ impl Quotas {
         if names.is_empty() {
             return;
         }
-        let (of_task, quotas) = (Arc::clone(self), quotas.clone());
+        let of_task = Arc::clone(self);
+        let quotas = quotas.clone();
         self.env.spawn(async move {
             for (name, rate) in names {
                 match of_task.env.net().resolve(&name).await {
@@ -237,7 +238,8 @@ impl Quotas {
     pub fn limit_address(self: &Arc<Self>, address: &str, rate: f64) {
         use ottla_metadata::{CONNECTION_CREATION_RATE, ClusterImage, MetadataRecord, QuotaEntity, QuotaValue};
         let entity = QuotaEntity::Ip(Some(address.to_owned()));
-        let (key, value) = (CONNECTION_CREATION_RATE.to_owned(), Some(QuotaValue(rate)));
+        let key = CONNECTION_CREATION_RATE.to_owned();
+        let value = Some(QuotaValue(rate));
         let image = ClusterImage::default().replay(&[MetadataRecord::ClientQuota { entity, key, value }]);
         self.follow(&image.client_quotas);
     }

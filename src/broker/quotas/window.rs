@@ -87,7 +87,8 @@ impl Samples {
         self.purge(windows, now_ms);
         let oldest_ms = self.samples.iter().map(|sample| sample.started_ms).min().unwrap_or(now_ms);
         let elapsed_ms = now_ms.saturating_sub(oldest_ms);
-        let (whole, least) = (elapsed_ms / windows.window_ms, windows.count as u64 - 1);
+        let whole = elapsed_ms / windows.window_ms;
+        let least = windows.count as u64 - 1;
         (elapsed_ms + least.saturating_sub(whole) * windows.window_ms).max(1)
     }
 
@@ -191,7 +192,9 @@ mod tests {
 
     #[test]
     fn a_steady_stream_that_waits_as_told_comes_out_at_the_bound() {
-        let (mut samples, mut now_ms, mut sum) = (Samples::default(), 0, 0.0);
+        let mut samples = Samples::default();
+        let mut now_ms = 0;
+        let mut sum = 0.0;
         while now_ms < 60_000 {
             samples.record(ELEVEN, 50_000.0, now_ms);
             sum += 50_000.0;

@@ -180,7 +180,8 @@ impl DeadLetterWriter {
 
     /// False, with a warning, if copies would store the records of an encrypted topic as plaintext.
     fn may_copy(&self, hosted: &HostedSharePartition, to: &DeadLetterTopic) -> bool {
-        let (image, config) = (self.metadata.image(), self.config.load());
+        let image = self.metadata.image();
+        let config = self.config.load();
         let is_plain = |name: &str| !config.encrypts(name, &image.settings.of(ResourceKind::Topic, name));
         if to.is_encrypted || image.topics.by_id(hosted.key.topic).is_some_and(|source| is_plain(&source.name)) {
             return true;
@@ -397,7 +398,8 @@ impl Originals<'_> {
                 leader_only: false,
             };
             let read = self.hosted.partition.read_from_either_tier(asked).await.ok()?;
-            (self.known, self.read) = (BTreeMap::new(), (offset, offset + 1));
+            self.known = BTreeMap::new();
+            self.read = (offset, offset + 1);
             let choice = RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: self.record_bytes_max };
             let mut held_bytes = 0;
             for batch in &read.batches {

@@ -152,7 +152,8 @@ impl ShareFetch {
 
     async fn acquire(&self, groups: &Arc<ShareGroups>, targets: &[ShareTarget]) -> SharedReads {
         let mut shared = SharedReads::new();
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         for (id, hosted) in targets {
             let read = match hosted {
                 Ok(_) if records >= self.records_max || (bytes > 0 && bytes >= self.bytes_max) => continue,
@@ -161,7 +162,8 @@ impl ShareFetch {
             };
             if let (Ok(hosted), Ok(read)) = (hosted, &read) {
                 count_share_fetch(&hosted.partition, read.bytes() as u64, read.count().unsigned_abs());
-                (records, bytes) = (records + read.count(), bytes + read.bytes());
+                records = records + read.count();
+                bytes = bytes + read.bytes();
             }
             if read.as_ref().map_or(true, |read| !read.acquired.is_empty()) {
                 shared.push((*id, read));

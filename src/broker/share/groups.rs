@@ -178,7 +178,9 @@ impl ShareGroups {
             hosted.insert(key, Arc::clone(&new));
             new
         };
-        let (groups, loading, settings) = (Arc::clone(self), Arc::clone(&new), *settings);
+        let groups = Arc::clone(self);
+        let loading = Arc::clone(&new);
+        let settings = *settings;
         self.env.spawn(async move {
             let loaded = groups.load_share_partition(&loading, &settings).await;
             if let Err(code) = &loaded {
@@ -331,7 +333,8 @@ impl ShareSettings {
             "read_committed" => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         };
-        let (lock_ms, reset) = (settings.share_record_lock_duration_ms, settings.share_offset_reset());
+        let lock_ms = settings.share_record_lock_duration_ms;
+        let reset = settings.share_offset_reset();
         ShareSettings { limits, isolation, lock_ms, reset, backoff, records_max: None }
     }
 }

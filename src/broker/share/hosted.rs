@@ -277,7 +277,8 @@ impl HostedSharePartition {
     /// Writes what has changed, unless a write is under way, which is followed by the next.
     fn write(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         let Some(first) = self.next_write() else { return };
-        let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
+        let hosted = Arc::clone(self);
+        let of_task = Arc::clone(groups);
         groups.env.spawn(async move {
             let mut next = Some(first);
             while let Some(write) = next {
@@ -335,7 +336,8 @@ impl HostedSharePartition {
     /// Starts a task that copies rejected records and those delivered too often to the dead-letter topic.
     fn copy_dead_letters(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         let Some(first) = self.dead_letters(true) else { return };
-        let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
+        let hosted = Arc::clone(self);
+        let of_task = Arc::clone(groups);
         groups.env.spawn(async move {
             let mut next = Some(first);
             while let Some(letters) = next {
@@ -375,7 +377,8 @@ impl HostedSharePartition {
                 None => {}
             }
         }
-        let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
+        let hosted = Arc::clone(self);
+        let of_task = Arc::clone(groups);
         groups.env.spawn(async move {
             while let Some(deadline_ms) = hosted.next_deadline_ms() {
                 let left = of_task.instant_at(deadline_ms).saturating_duration_since(of_task.env.now());

@@ -85,7 +85,8 @@ impl ShareStateCall for ReadShareState {
         let topics = answer.results.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|result| {
                 let batches = result.state_batches.iter().map(|batch| {
-                    let (first, last) = (batch.first_offset, batch.last_offset);
+                    let first = batch.first_offset;
+                    let last = batch.last_offset;
                     DeliveryBatch::checked(first, last, batch.delivery_state, batch.delivery_count)
                 });
                 let batches = batches.collect::<Option<Vec<_>>>().ok_or(ErrorCode::UnknownServerError);

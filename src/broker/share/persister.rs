@@ -138,7 +138,8 @@ impl SharePersister {
         asked: &[Q],
         places: Vec<usize>,
     ) -> PlacedAnswers<Q> {
-        let (mut by_id, mut topics) = (BTreeMap::new(), ByTopic::new());
+        let mut by_id = BTreeMap::new();
+        let mut topics = ByTopic::new();
         for place in places {
             let request = &asked[place];
             let id = request.key().id();

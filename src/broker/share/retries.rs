@@ -57,7 +57,8 @@ impl SuspendedWaits {
 
 impl PartitionRetries {
     pub(super) fn new(key: &SharePartitionKey, topic: &TopicName) -> PartitionRetries {
-        let (group, retries) = (Arc::clone(&key.group), ShareRetries::default());
+        let group = Arc::clone(&key.group);
+        let retries = ShareRetries::default();
         PartitionRetries { group, topic: topic.clone(), partition: key.partition, retries }
     }
 }

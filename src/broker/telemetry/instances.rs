@@ -324,7 +324,9 @@ mod tests {
 
     #[test]
     fn a_client_waits_for_its_interval() {
-        let (mut instances, settings, client) = (Instances::default(), one_second(), client(7));
+        let mut instances = Instances::default();
+        let settings = one_second();
+        let client = client(7);
         let granted = instances.subscribe(&settings, &client, NOW).unwrap();
         assert_eq!(instances.subscribe(&settings, &client, NOW + 999), Err(ErrorCode::ThrottlingQuotaExceeded));
         let good = push(granted.subscription_id);
@@ -336,7 +338,9 @@ mod tests {
 
     #[test]
     fn the_last_push_ends_it() {
-        let (mut instances, settings, client) = (Instances::default(), one_second(), client(7));
+        let mut instances = Instances::default();
+        let settings = one_second();
+        let client = client(7);
         let id = instances.subscribe(&settings, &client, NOW).unwrap().subscription_id;
         assert_eq!(instances.push(&settings, &client, &push(id), NOW), Ok(()));
         let last = Push { terminating: true, ..push(id) };
@@ -346,7 +350,9 @@ mod tests {
 
     #[test]
     fn pushes_are_refused_for_what_is_wrong_first() {
-        let (mut instances, settings, client) = (Instances::default(), one_second(), client(7));
+        let mut instances = Instances::default();
+        let settings = one_second();
+        let client = client(7);
         let id = instances.subscribe(&settings, &client, NOW).unwrap().subscription_id;
         let mut at = NOW;
         let mut check = |push: Push, code| {
@@ -365,7 +371,8 @@ mod tests {
 
     #[test]
     fn a_changed_subscription_starts_afresh() {
-        let (mut instances, client) = (Instances::default(), client(7));
+        let mut instances = Instances::default();
+        let client = client(7);
         let before = instances.subscribe(&one_second(), &client, NOW).unwrap();
         let changed = settings(&[("s", &[("metrics", "b."), ("interval.ms", "1000")])]);
         let after = instances.subscribe(&changed, &client, NOW + 1).unwrap();
@@ -377,7 +384,8 @@ mod tests {
 
     #[test]
     fn instances_are_bounded_and_forgotten() {
-        let (mut instances, settings) = (Instances::default(), one_second());
+        let mut instances = Instances::default();
+        let settings = one_second();
         for id in 0..INSTANCES_MAX as u128 + 2 {
             let _ = instances.subscribe(&settings, &client(id + 2), NOW);
         }

@@ -56,7 +56,8 @@ impl TransactionManager {
     }
 
     async fn complete_all(self: Arc<Self>, shard: PartitionIndex, epoch: LeaderEpoch) {
-        let (mut running, mut known) = (FuturesUnordered::new(), BTreeSet::new());
+        let mut running = FuturesUnordered::new();
+        let mut known = BTreeSet::new();
         let mut next = self.next_prepared(shard, true, Duration::ZERO);
         loop {
             tokio::select! {
@@ -83,7 +84,8 @@ impl TransactionManager {
     }
 
     fn next_prepared(&self, shard: PartitionIndex, again: bool, pause: Duration) -> NextTransactions {
-        let (env, coordinator) = (self.env.clone(), self.coordinator.clone());
+        let env = self.env.clone();
+        let coordinator = self.coordinator.clone();
         Box::pin(async move {
             env.sleep(pause).await;
             coordinator.send_to_partition(shard, NextPrepared { again }).await
@@ -104,7 +106,8 @@ impl TransactionManager {
             end: EndMarker { committed, coordinator_epoch },
             transaction_version: version,
         };
-        let (mut left, mut backoff) = (topics, MARKER_RETRIES.begin(&self.env));
+        let mut left = topics;
+        let mut backoff = MARKER_RETRIES.begin(&self.env);
         let mut progress = None;
         loop {
             left = self.write_to_leaders(marker, &left).await;

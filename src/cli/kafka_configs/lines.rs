@@ -20,7 +20,8 @@ use ottla_tools::change_warnings::PlannedChange;
 const TOPICS_A_REQUEST: usize = 1000;
 
 pub(super) async fn describe(client: &KafkaClient, entity: &ConfigEntity, all: bool) -> Result<(), String> {
-    let (kind, name) = (entity[0].0, entity[0].1.as_deref());
+    let kind = entity[0].0;
+    let name = entity[0].1.as_deref();
     if kind.quota_kind().is_some() {
         return describe_clients(client, entity).await;
     }
@@ -54,7 +55,8 @@ pub(super) async fn describe(client: &KafkaClient, entity: &ConfigEntity, all: b
 }
 
 pub(super) async fn alter(client: &KafkaClient, entity: &ConfigEntity, changes: &[ConfigChange]) -> Result<(), String> {
-    let (kind, name) = (entity[0].0, entity[0].1.as_deref().unwrap_or_default());
+    let kind = entity[0].0;
+    let name = entity[0].1.as_deref().unwrap_or_default();
     let is_scram = |change: &ConfigChange| scram_mechanism(&change.name).is_some();
     if kind.quota_kind().is_none() {
         let resource = kind.resource(name)?;

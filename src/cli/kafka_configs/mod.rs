@@ -119,8 +119,10 @@ type ConfigEntity = Vec<(ConfigEntityType, Option<String>)>;
 impl KafkaConfigsArgs {
     pub(super) fn run(&self) -> ExitCode {
         run_command(async |env| {
-            let (entity, changes) = (self.entity()?, self.changes()?);
-            let (bootstrap, file) = (self.bootstrap_server.as_deref(), self.command_config.as_deref());
+            let entity = self.entity()?;
+            let changes = self.changes()?;
+            let bootstrap = self.bootstrap_server.as_deref();
+            let file = self.command_config.as_deref();
             let (client, _) = connect_with(&env, bootstrap, file, &[]).await?;
             match self.alter {
                 true => lines::alter(&client, &entity, &changes).await,
@@ -132,7 +134,8 @@ impl KafkaConfigsArgs {
     /// Never empty.
     fn entity(&self) -> Result<ConfigEntity, String> {
         use ConfigEntityType::*;
-        let (mut entity, names) = (self.short.entity(), &self.names.0);
+        let mut entity = self.short.entity();
+        let names = &self.names.0;
         if !entity.is_empty() && self.entity_type.len() + names.len() > 0 {
             return Err(
                 "--entity-type, --entity-name and --entity-default cannot be used with shorthands such as --topic"

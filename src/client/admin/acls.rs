@@ -109,12 +109,13 @@ fn wire_filter(filter: &AclFilter) -> DeleteAclsFilter {
 }
 
 fn pattern(resource_type: i8, pattern_type: i8, name: &str) -> Option<ResourcePattern> {
-    let (resource_type, pattern_type) =
-        (ResourceType::from_code(resource_type)?, PatternType::from_code(pattern_type)?);
+    let resource_type = ResourceType::from_code(resource_type)?;
+    let pattern_type = PatternType::from_code(pattern_type)?;
     Some(ResourcePattern { resource_type, pattern_type, name: name.to_owned() })
 }
 
 fn rule(principal: &str, host: &str, operation: i8, permission: i8) -> Option<AclRule> {
-    let (operation, permission) = (Operation::from_code(operation)?, Permission::from_code(permission)?);
+    let operation = Operation::from_code(operation)?;
+    let permission = Permission::from_code(permission)?;
     Some(AclRule { principal: principal.to_owned(), host: host.to_owned(), operation, permission })
 }

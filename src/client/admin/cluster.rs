@@ -127,7 +127,8 @@ impl KafkaClient {
         let described = self.call(Destination::Any, METADATA_VERSIONS, &request, |response| {
             let mut topics = Vec::with_capacity(response.topics.len());
             for found in response.topics {
-                let (code, found) = (found.error_code, topic(found));
+                let code = found.error_code;
+                let found = topic(found);
                 match ErrorCode::from_code(code) {
                     ErrorCode::UnknownTopicOrPartition => continue,
                     ErrorCode::ReplicaNotAvailable => {}

@@ -89,7 +89,8 @@ impl KafkaClient {
         // From version 8 on, groups come in a list.
         let served = if stable.is_empty() { BTreeMap::new() } else { self.versions(Destination::Any).await? };
         let is_strict = served.get(&(ApiKey::OffsetFetch as i16)).is_some_and(|versions| versions.contains(&7));
-        let (request, versions) = (request.with_require_stable(is_strict), if is_strict { 7..=7 } else { 2..=7 });
+        let request = request.with_require_stable(is_strict);
+        let versions = if is_strict { 7..=7 } else { 2..=7 };
         let read = |mut response: OffsetFetchResponse| {
             for topic in response.topics.iter_mut().filter(|topic| !stable.contains(topic.name.as_str())) {
                 topic.partitions.retain(|found| found.error_code != ErrorCode::UnstableOffsetCommit.code());
@@ -114,7 +115,8 @@ pub(super) fn stored_commits(group: &str, response: &OffsetFetchResponse) -> Res
         for found in &topic.partitions {
             let partition = PartitionName::new(&topic.name, found.partition_index);
             Refusal::check(found.error_code, format_args!("group {group}: {partition}"))?;
-            let (offset, epoch) = (found.committed_offset, found.committed_leader_epoch);
+            let offset = found.committed_offset;
+            let epoch = found.committed_leader_epoch;
             if offset >= 0 {
                 let metadata = found.metadata.as_deref().unwrap_or_default().to_owned();
                 commits

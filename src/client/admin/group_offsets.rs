@@ -138,7 +138,9 @@ mod tests {
 
     #[test]
     fn a_partition_keeps_its_own_error_unless_a_retry_may_mend_it() {
-        let (done, unknown, moved) = (ErrorCode::None, ErrorCode::UnknownTopicOrPartition, ErrorCode::NotCoordinator);
+        let done = ErrorCode::None;
+        let unknown = ErrorCode::UnknownTopicOrPartition;
+        let moved = ErrorCode::NotCoordinator;
         assert_eq!(check(&[(1, unknown), (0, done)]), Ok(vec![done, unknown]));
         assert_eq!(check(&[(0, done), (1, moved)]), Err(moved));
         assert_eq!(check(&[(0, done)]), Err(unknown));

@@ -150,13 +150,15 @@ impl KafkaClient {
     }
 
     async fn list_groups_once(&self) -> Result<Vec<(GroupListing, String)>, ClientError> {
-        let (request, mut groups) = (ListGroupsRequest::default(), BTreeMap::new());
+        let request = ListGroupsRequest::default();
+        let mut groups = BTreeMap::new();
         for broker in self.describe_cluster().await?.brokers {
             let listed = self.attempt(Destination::Node(broker.id), 0..=5, &request, |response| {
                 Refusal::check(response.error_code, "groups").map(|()| response.groups)
             });
             for group in listed.await? {
-                let (id, protocol_type) = (group.group_id.to_string(), group.protocol_type.to_string());
+                let id = group.group_id.to_string();
+                let protocol_type = group.protocol_type.to_string();
                 let family = GroupFamily::named(&group.group_type).unwrap_or(GroupFamily::Classic);
                 let state = if group.group_state.is_empty() { "Unknown" } else { &group.group_state }.to_owned();
                 groups.insert(id.clone(), (GroupListing { id, coordinator: broker.id, protocol_type, family }, state));
@@ -194,7 +196,8 @@ impl KafkaClient {
         let ids = ids.iter().map(|id| GroupId(text(id))).collect();
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
         let asked = self.attempt(to, 0..=1, &request, |response| {
-            let (mut described, mut others) = (Vec::new(), Vec::new());
+            let mut described = Vec::new();
+            let mut others = Vec::new();
             for group in response.groups {
                 match ErrorCode::from_code(group.error_code) {
                     ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => others.push(group.group_id),
@@ -339,7 +342,8 @@ pub(super) fn sorted(mut members: Vec<MemberDescription>) -> Vec<MemberDescripti
 
 /// The partitions in a `ConsumerProtocolAssignment` of any version. A client wrote it, so it may be malformed.
 fn assigned_partitions(assignment: &[u8]) -> Option<Vec<PartitionName>> {
-    let (mut cursor, mut partitions) = (Cursor::new(assignment), Vec::new());
+    let mut cursor = Cursor::new(assignment);
+    let mut partitions = Vec::new();
     let _version = cursor.i16().ok()?;
     for _ in 0..cursor.i32().ok()? {
         let length = usize::try_from(cursor.i16().ok()?).ok().filter(|length| *length <= TOPIC_NAME_LENGTH_MAX)?;

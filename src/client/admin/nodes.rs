@@ -43,7 +43,8 @@ impl KafkaClient {
         let quorum = described.await?;
         let now_ms = quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or(0);
         let member = |replica: &ReplicaState, is_voter| {
-            let (fetched_ms, end) = (replica.last_fetch_timestamp, replica.log_end_offset);
+            let fetched_ms = replica.last_fetch_timestamp;
+            let end = replica.log_end_offset;
             let heard_ms = (fetched_ms >= 0).then(|| now_ms.saturating_sub(fetched_ms).max(0));
             let behind = (end >= 0).then(|| quorum.high_watermark.saturating_sub(end).max(0));
             let answers = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_SILENCE_MS);
@@ -51,7 +52,9 @@ impl KafkaClient {
         };
         let voters = quorum.current_voters.iter().map(|voter| member(voter, true));
         let members = voters.chain(quorum.observers.iter().map(|observer| member(observer, false))).collect();
-        let (leader, epoch, high_watermark) = (quorum.leader_id.0, quorum.leader_epoch, quorum.high_watermark);
+        let leader = quorum.leader_id.0;
+        let epoch = quorum.leader_epoch;
+        let high_watermark = quorum.high_watermark;
         let identified = quorum.current_voters.iter().filter(|voter| !voter.replica_directory_id.is_nil());
         let directories = identified.map(|voter| (voter.replica_id.0, voter.replica_directory_id.into())).collect();
         Ok(QuorumDescription { facts: QuorumFacts { leader, epoch, high_watermark, members }, directories })

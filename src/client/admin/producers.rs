@@ -98,7 +98,8 @@ impl KafkaClient {
                 let partitions = one.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(|partition| PartitionName::new(&topic.topic, *partition))
                 });
-                let (transactional_id, state) = (one.transactional_id.to_string(), one.transaction_state.to_string());
+                let transactional_id = one.transactional_id.to_string();
+                let state = one.transaction_state.to_string();
                 let partitions = partitions.collect();
                 found.insert(one.producer_id.0, CoordinatedTransaction { transactional_id, state, partitions });
             }

@@ -50,7 +50,8 @@ impl KafkaClient {
                     let partition = PartitionName::new(&topic.topic_name, found.partition_index);
                     Refusal::check(found.error_code, format_args!("group {group}: {partition}"))?;
                     let share_lag = bridge::carried_i64(&found.unknown_tagged_fields, bridge::LAG);
-                    let (offset, share_lag) = (found.start_offset, share_lag.filter(|lag| *lag >= 0));
+                    let offset = found.start_offset;
+                    let share_lag = share_lag.filter(|lag| *lag >= 0);
                     if offset >= 0 {
                         offsets.insert(partition, KeptOffset { offset, leader_epoch: None, share_lag });
                     }

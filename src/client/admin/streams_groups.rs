@@ -64,8 +64,10 @@ impl FlexibleFields<'_> {
     }
 
     fn group(&mut self) -> Result<StreamsGroupAnswer, Malformed> {
-        let (error_code, error_message, _id, state) =
-            (self.0.i16()?, self.optional_text()?, self.text()?, self.text()?);
+        let error_code = self.0.i16()?;
+        let error_message = self.optional_text()?;
+        let _id = self.text()?;
+        let state = self.text()?;
         let epochs = (self.0.i32()?, self.0.i32()?);
         let sources = self.optional_structure(Self::topology)?.unwrap_or_default();
         let members = self.structures(|fields| fields.member(&sources))?;
@@ -76,7 +78,9 @@ impl FlexibleFields<'_> {
     fn topology(&mut self) -> Result<SubtopologySources, Malformed> {
         let _epoch = self.0.i32()?;
         let subtopologies = self.structures(|fields| {
-            let (id, mut sources, _sinks) = (fields.text()?, fields.list(Self::text)?, fields.list(Self::text)?);
+            let id = fields.text()?;
+            let mut sources = fields.list(Self::text)?;
+            let _sinks = fields.list(Self::text)?;
             let _changelogs = fields.structures(Self::internal_topic)?;
             sources.extend(fields.structures(Self::internal_topic)?);
             Ok((id, sources))
@@ -85,35 +89,50 @@ impl FlexibleFields<'_> {
     }
 
     fn internal_topic(&mut self) -> Result<String, Malformed> {
-        let (name, _partitions, _replicas) = (self.text()?, self.0.i32()?, self.0.i16()?);
+        let name = self.text()?;
+        let _partitions = self.0.i32()?;
+        let _replicas = self.0.i16()?;
         self.structures(Self::pair).map(|_settings| name)
     }
 
     fn member(&mut self, sources: &SubtopologySources) -> Result<MemberDescription, Malformed> {
-        let (id, epoch, instance_id, _rack) = (self.text()?, self.0.i32()?, self.optional_text()?, self.text()?);
-        let (client_id, client_host) = (self.text()?, self.text()?);
-        let (_topology_epoch, _process) = (self.0.i32()?, self.text()?);
+        let id = self.text()?;
+        let epoch = self.0.i32()?;
+        let instance_id = self.optional_text()?;
+        let _rack = self.text()?;
+        let client_id = self.text()?;
+        let client_host = self.text()?;
+        let _topology_epoch = self.0.i32()?;
+        let _process = self.text()?;
         let _endpoint = self.optional_structure(|fields| fields.text().and_then(|_host| fields.0.i16()))?;
         let _tags = self.structures(Self::pair)?;
-        let (_offsets, _end_offsets) = (self.structures(Self::task_offset)?, self.structures(Self::task_offset)?);
-        let (active, _target) = (self.structure(Self::active_tasks)?, self.structure(Self::active_tasks)?);
+        let _offsets = self.structures(Self::task_offset)?;
+        let _end_offsets = self.structures(Self::task_offset)?;
+        let active = self.structure(Self::active_tasks)?;
+        let _target = self.structure(Self::active_tasks)?;
         let is_classic = self.0.i8()? != 0;
         let assignment = active.iter().flat_map(|(subtopology, partitions)| {
             sources.get(subtopology).into_iter().flatten().flat_map(|topic| partitions_of(topic, partitions))
         });
-        let (epoch, assignment, target) = (Some(epoch), assignment.collect(), Vec::new());
+        let epoch = Some(epoch);
+        let assignment = assignment.collect();
+        let target = Vec::new();
         Ok(MemberDescription { id, instance_id, client_id, client_host, is_classic, epoch, assignment, target })
     }
 
     fn task_offset(&mut self) -> Result<(), Malformed> {
-        let (_subtopology, _partition, _offset) = (self.text()?, self.0.i32()?, self.0.take(8)?);
+        let _subtopology = self.text()?;
+        let _partition = self.0.i32()?;
+        let _offset = self.0.take(8)?;
         Ok(())
     }
 
     /// The partitions of each subtopology.
     fn active_tasks(&mut self) -> Result<Vec<(String, Vec<i32>)>, Malformed> {
         let mut tasks = || self.structures(|fields| Ok((fields.text()?, fields.list(|fields| fields.0.i32())?)));
-        let (active, _standby, _warmup) = (tasks()?, tasks()?, tasks()?);
+        let active = tasks()?;
+        let _standby = tasks()?;
+        let _warmup = tasks()?;
         Ok(active)
     }
 
@@ -148,7 +167,8 @@ impl FlexibleFields<'_> {
     fn structure<T>(&mut self, read: impl Fn(&mut Self) -> Result<T, Malformed>) -> Result<T, Malformed> {
         let value = read(self)?;
         for _ in 0..self.0.unsigned_varint()? {
-            let (_tag, length) = (self.0.unsigned_varint()?, self.0.unsigned_varint()?);
+            let _tag = self.0.unsigned_varint()?;
+            let length = self.0.unsigned_varint()?;
             self.0.take(length as usize)?;
         }
         Ok(value)
@@ -239,7 +259,8 @@ mod tests {
     #[test]
     fn the_messages_have_the_shapes_of_kafka() {
         guard::walk(schema::request(89, 0).unwrap(), &StreamsGroupQuestion("job".into()).body()).unwrap();
-        let (mut generator, mut members) = (Generator::new(1), 0);
+        let mut generator = Generator::new(1);
+        let mut members = 0;
         for _ in 0..200 {
             let body = generator.body(schema::response(89, 0).unwrap());
             let mut fields = FlexibleFields(Cursor::new(&body));

@@ -44,7 +44,8 @@ impl ConsumerCore {
         if offsets.is_empty() {
             return Ok(());
         }
-        let (group, names) = (&self.settings.group, offsets.keys().cloned().collect::<Vec<_>>());
+        let group = &self.settings.group;
+        let names = offsets.keys().cloned().collect::<Vec<_>>();
         let partition = |name: &PartitionName| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(name.partition)

@@ -34,7 +34,8 @@ pub(super) fn assignment(partitions: &[PartitionName]) -> Bytes {
 
 /// The partitions of an [`assignment`]; `None` if it is malformed. A member that the leader left out gets no bytes.
 pub(super) fn assigned(bytes: &[u8]) -> Option<BTreeSet<PartitionName>> {
-    let (mut cursor, mut partitions) = (Cursor::new(bytes), BTreeSet::new());
+    let mut cursor = Cursor::new(bytes);
+    let mut partitions = BTreeSet::new();
     if bytes.is_empty() {
         return Some(partitions);
     }
@@ -57,7 +58,8 @@ pub(super) fn assign_ranges(
     for (topic, count) in partition_counts {
         let subscribers = members.values().zip(&mut shares).filter(|(topics, _)| topics.contains(topic));
         let subscribers: Vec<_> = subscribers.map(|(_, share)| share).collect();
-        let (takers, mut partitions) = (subscribers.len(), 0..);
+        let takers = subscribers.len();
+        let mut partitions = 0..;
         for (place, share) in subscribers.into_iter().enumerate() {
             let length = count / takers + usize::from(place < count % takers);
             share.extend(partitions.by_ref().take(length).map(|partition| PartitionName::new(topic, partition)));

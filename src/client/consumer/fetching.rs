@@ -45,7 +45,8 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
 
 /// The chosen partitions that are not resting; none during a rebalance.
 fn due(core: &ConsumerCore, is_chosen: impl Fn(&PartitionCursor) -> bool) -> Vec<PartitionName> {
-    let (state, now) = (core.state.lock(), core.env().now());
+    let state = core.state.lock();
+    let now = core.env().now();
     let is_due = |cursor: &PartitionCursor| !state.is_paused() && cursor.retry_at.is_none_or(|at| at <= now);
     state.cursors.iter().filter(|(_, it)| is_due(it) && is_chosen(it)).map(|(name, _)| name.clone()).collect()
 }

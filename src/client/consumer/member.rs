@@ -107,7 +107,8 @@ impl MemberTask {
     }
 
     async fn heartbeat(&self) -> Result<(), ClientError> {
-        let (core, group) = (&self.core, &self.core.settings.group);
+        let core = &self.core;
+        let group = &self.core.settings.group;
         let request = {
             let state = core.state.lock();
             let Some(generation) = state.generation else { return Ok(()) };
@@ -157,7 +158,8 @@ impl MemberTask {
         let core = Arc::clone(&self.core);
         let _turn = core.turn.lock().await;
         let interest = core.change(|state| {
-            (state.must_rejoin, state.is_joining) = (false, state.interest.is_some());
+            state.must_rejoin = false;
+            state.is_joining = state.interest.is_some();
             state.interest.clone()
         });
         let Some(interest) = interest else { return Ok(()) };
@@ -167,7 +169,8 @@ impl MemberTask {
                 let is_unbroken = state.generation.is_some_and(|last| matches!(generation.wrapping_sub(last), 0 | 1));
                 state.revoke_but(if is_unbroken { &partitions } else { const { &BTreeSet::new() } });
                 state.assign(partitions);
-                (state.generation, state.is_joining) = (Some(generation), false);
+                state.generation = Some(generation);
+                state.is_joining = false;
             }),
             Err(error) => {
                 let is_expected = error.code() == ErrorCode::MemberIdRequired;

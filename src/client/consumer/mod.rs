@@ -84,7 +84,8 @@ impl GroupConsumer {
 
     /// True if the consumer has joined its group, knows its positions, and no partition has just failed.
     pub fn is_reading(&self) -> bool {
-        let (state, now) = (self.core.state.lock(), self.core.env().now());
+        let state = self.core.state.lock();
+        let now = self.core.env().now();
         let is_well = |cursor: &PartitionCursor| {
             cursor.handed_out().is_some() && cursor.retry_at.is_none_or(|at| at + 2 * fetching::REST < now)
         };
@@ -98,7 +99,9 @@ impl GroupConsumer {
                 state.cursors.clear();
             }
             if state.interest.as_ref() != Some(&interest) {
-                (state.interest, state.must_rejoin, state.failure) = (Some(interest), true, None);
+                state.interest = Some(interest);
+                state.must_rejoin = true;
+                state.failure = None;
             }
         });
     }
@@ -125,7 +128,9 @@ impl GroupConsumer {
         }
         member::leave(&self.core).await;
         self.core.change(|state| {
-            (state.interest, state.must_rejoin, state.failure) = (None, false, None);
+            state.interest = None;
+            state.must_rejoin = false;
+            state.failure = None;
             state.revoked.clear();
         });
     }
@@ -142,7 +147,8 @@ impl GroupConsumer {
 
     /// Moves positions. Partitions that are not assigned are passed over.
     pub async fn seek(&mut self, targets: BTreeMap<PartitionName, SeekTarget>) -> Result<(), ClientError> {
-        let (mut offsets, mut times) = (BTreeMap::new(), BTreeMap::new());
+        let mut offsets = BTreeMap::new();
+        let mut times = BTreeMap::new();
         for (name, target) in targets {
             match target {
                 SeekTarget::Offset(offset) => offsets.insert(name, offset),

@@ -90,7 +90,8 @@ impl<'a> ConsumerReading<'a> {
     /// Waits until there is something to [`take`](ConsumerReading::take), and holds no memory beyond the shared one
     /// meanwhile. False if the read should end: at the deadline, or for a rebalance. Only a read without records fails.
     pub async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {
-        let (core, has_records) = (self.core, self.taken_bytes.is_some());
+        let core = self.core;
+        let has_records = self.taken_bytes.is_some();
         let look = |state: &mut ConsumerStanding| {
             if !state.is_paused() && (state.is_starved || state.cursors.values().any(|it| it.buffer.is_some())) {
                 return Some(Ok(true));
@@ -153,7 +154,8 @@ impl<'a> ConsumerReading<'a> {
         let mut state = self.core.state.lock();
         for record in records {
             if let Some(cursor) = state.cursors.get_mut(&record.source).filter(|it| it.taken_to > record.offset) {
-                (cursor.taken_to, cursor.buffer) = (record.offset, None);
+                cursor.taken_to = record.offset;
+                cursor.buffer = None;
             }
         }
     }
@@ -205,7 +207,8 @@ impl Drop for ConsumerReading<'_> {
             end_take(state);
             for cursor in state.cursors.values_mut() {
                 if let Some(position) = cursor.handed_out().filter(|position| *position != cursor.taken_to) {
-                    (cursor.taken_to, cursor.buffer) = (position, None);
+                    cursor.taken_to = position;
+                    cursor.buffer = None;
                 }
             }
         });
@@ -215,7 +218,8 @@ impl Drop for ConsumerReading<'_> {
 impl TakenRecords {
     /// Breaks off when no more records are to be taken.
     fn read_run(&mut self, run: BufferedRun) -> ControlFlow<()> {
-        let (mut next, mut stopped) = (run.end, ControlFlow::Continue(()));
+        let mut next = run.end;
+        let mut stopped = ControlFlow::Continue(());
         for (header, batch) in run.batches.iter().filter(|(header, _)| header.next_offset() > run.from) {
             let before = (self.records.len(), self.taken_bytes);
             match self.read_batch(&run, header, batch) {
@@ -223,7 +227,8 @@ impl TakenRecords {
                 Ok(Some(offset)) => next = offset,
                 Err(error) => {
                     self.records.truncate(before.0);
-                    (self.taken_bytes, next) = (before.1, header.base_offset.max(run.from));
+                    self.taken_bytes = before.1;
+                    next = header.base_offset.max(run.from);
                     let why = format!("{}, offset {next}: {error}", run.source);
                     self.failure = Some(ClientError::Unavailable { code: ErrorCode::CorruptMessage, why });
                 }
@@ -257,16 +262,21 @@ impl TakenRecords {
                     return ControlFlow::Break(offset);
                 }
             };
-            let (offset, timestamp_ms, held_bytes) =
-                (record.offset(header), record.timestamp(header), record.held_bytes());
-            let (source, key, value, headers) = (Arc::clone(&run.source), record.key, record.value, record.headers);
+            let offset = record.offset(header);
+            let timestamp_ms = record.timestamp(header);
+            let held_bytes = record.held_bytes();
+            let source = Arc::clone(&run.source);
+            let key = record.key;
+            let value = record.value;
+            let headers = record.headers;
             let is_append_time = header.timestamp_type_is_append();
             let record = ConsumedRecord { source, offset, timestamp_ms, is_append_time, key, value, headers };
             let bytes = self.taken_bytes.unwrap_or(0) + record.data_bytes();
             if self.held_bytes >= HELD_BYTES_MAX || (self.taken_bytes.is_some() && bytes > self.bytes_max) {
                 return ControlFlow::Break(offset);
             }
-            (self.taken_bytes, self.held_bytes) = (Some(bytes), self.held_bytes + held_bytes);
+            self.taken_bytes = Some(bytes);
+            self.held_bytes = self.held_bytes + held_bytes;
             self.records.push(record);
             ControlFlow::Continue(())
         })
@@ -276,7 +286,8 @@ impl TakenRecords {
 fn runs_of(state: &ConsumerStanding) -> Vec<BufferedRun> {
     let runs = state.cursors.iter().filter_map(|(name, cursor)| {
         let buffer = cursor.buffer.as_ref()?;
-        let (source, batches) = (Arc::new(name.clone()), Arc::clone(&buffer.batches));
+        let source = Arc::new(name.clone());
+        let batches = Arc::clone(&buffer.batches);
         Some(BufferedRun { source, batches, from: cursor.taken_to, end: buffer.end })
     });
     runs.collect()

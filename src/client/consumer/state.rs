@@ -230,7 +230,8 @@ impl ConsumerStanding {
     /// Gives up the generation and its partitions.
     pub fn resign(&mut self) {
         self.revoke_but(&BTreeSet::new());
-        (self.generation, self.must_rejoin) = (None, self.interest.is_some());
+        self.generation = None;
+        self.must_rejoin = self.interest.is_some();
     }
 }
 

@@ -40,7 +40,8 @@ impl KafkaClient {
         let mut nodes: Vec<i32> = self.metadata(Some(&[])).await?.brokers.iter().map(|it| it.node_id.0).collect();
         nodes.sort_unstable();
         let outcomes = join_all(nodes.iter().map(|node| ask(BrokerId(*node)))).await;
-        let (mut answers, mut failures) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut failures = Vec::new();
         for (node, outcome) in nodes.into_iter().zip(outcomes) {
             match outcome {
                 Ok(answer) => answers.push((node, answer)),
@@ -74,7 +75,8 @@ impl KafkaClient {
             if head.error_code == 0 {
                 return serde_json::from_slice(rest).map_err(|why| unreadable(&why.to_string()));
             }
-            let (code, message) = (ErrorCode::from_code(head.error_code), String::from_utf8_lossy(rest).into_owned());
+            let code = ErrorCode::from_code(head.error_code);
+            let message = String::from_utf8_lossy(rest).into_owned();
             let refusal = Refusal { code, subject: format!("admin request \"{}\"", I::NAME), message };
             Err(ClientError::Refused { broker: broker.clone(), api: INQUIRY_API, refusal })
         });

@@ -53,7 +53,8 @@ pub async fn group_rows(
     mut inquiry: GroupPageInquiry,
     rows: Range<usize>,
 ) -> Result<(GroupOverviews, GroupCounts), ClientError> {
-    let (mut found, mut passed) = (GroupOverviews::default(), 0);
+    let mut found = GroupOverviews::default();
+    let mut passed = 0;
     loop {
         inquiry.limit = ROWS_A_REQUEST.min(rows.end - passed);
         let Gathered { answers, silent } = client.gather(|node| page_of(client, node, &inquiry)).await?;

@@ -105,9 +105,11 @@ impl KafkaClient {
         mut found: HotKeys,
     ) -> Result<HotKeys, ClientError> {
         let fetches: Vec<_> = stretches.into_iter().map(|one| self.fetch_stretch(topic, one)).collect();
-        let (planned, deadline) = (fetches.len(), self.env().now() + ANSWER_TIMEOUT);
+        let planned = fetches.len();
+        let deadline = self.env().now() + ANSWER_TIMEOUT;
         let mut fetches = stream::iter(fetches).buffered(FETCHES_AT_ONCE);
-        let (mut counts, mut read) = (KeyCounts::default(), 0);
+        let mut counts = KeyCounts::default();
+        let mut read = 0;
         let time_left = || deadline.saturating_duration_since(self.env().now());
         while let Some(Some((stretch, fetched))) = self.env().timeout(time_left(), fetches.next()).await {
             let batches = match fetched {
@@ -138,7 +140,8 @@ impl KafkaClient {
         let partitions = self.topic(topic).await?.ok_or_else(unknown)?.partitions;
         let all: Vec<_> = partitions.iter().map(|partition| partition.partition_index).collect();
         let ends = self.offsets_of_topic(topic, &all, LATEST).await?;
-        let (answering, mut recent) = (Vec::from_iter(ends.keys().copied()), BTreeMap::new());
+        let answering = Vec::from_iter(ends.keys().copied());
+        let mut recent = BTreeMap::new();
         for window_ms in WINDOWS_MS.map(Some).into_iter().chain([None]) {
             let since = window_ms.map_or(EARLIEST, |window_ms| (self.env().wall_ms() - window_ms).max(0));
             let starts = self.offsets_of_topic(topic, &answering, since).await?;
@@ -163,7 +166,8 @@ impl KafkaClient {
         time: i64,
     ) -> Result<BTreeMap<PartitionIndex, Offset>, ClientError> {
         let times = partitions.iter().map(|partition| (PartitionName::new(topic, *partition), time)).collect();
-        let (mut offsets, mut failure) = (BTreeMap::new(), None);
+        let mut offsets = BTreeMap::new();
+        let mut failure = None;
         for (name, offset) in self.offsets_at(&times, Visible::Everything).await {
             match offset {
                 Ok(offset) => drop(offsets.insert(name.partition, offset)),
@@ -205,8 +209,8 @@ impl HotKeys {
 
     /// Says what the sample is of, in a sentence without its full stop.
     pub fn basis(&self) -> String {
-        let (sampled, offsets) =
-            (counted(self.sampled, "record"), counted(self.offsets.values().sum::<u64>(), "offset"));
+        let sampled = counted(self.sampled, "record");
+        let offsets = counted(self.offsets.values().sum::<u64>(), "offset");
         let time = self.window_ms.map_or("in the topic".into(), |ms| format!("written in the last {}", time_span(ms)));
         let gap = self.incomplete.as_ref().map(|why| format!(". The sample is incomplete: {why}")).unwrap_or_default();
         format!("Based on a sample of {sampled} from the {offsets} {time}{gap}")
@@ -260,7 +264,8 @@ impl fmt::Display for HotKeys {
 }
 
 fn key_text(key: &CountedKey) -> String {
-    let (bytes, is_cut) = (&key.beginning, key.beginning.len() < key.length);
+    let bytes = &key.beginning;
+    let is_cut = key.beginning.len() < key.length;
     let readable = match std::str::from_utf8(bytes) {
         // The cut may have split a character.
         Err(error) if is_cut && error.error_len().is_none() => std::str::from_utf8(&bytes[..error.valid_up_to()]).ok(),
@@ -280,7 +285,8 @@ mod tests {
     fn sample(keys: &[(Option<&[u8]>, u64)]) -> HotKeys {
         let mut builder = BatchBuilder::new(0);
         keys.iter().for_each(|(key, count)| (0..*count).for_each(|_| builder.push(0, *key, None, &[])));
-        let (mut counts, all) = (KeyCounts::default(), keys.iter().map(|(_, count)| count).sum::<u64>());
+        let mut counts = KeyCounts::default();
+        let all = keys.iter().map(|(_, count)| count).sum::<u64>();
         counts.add(&SampledStretch { partition: 1, offsets: 0..all as i64, weight: all as f64 }, builder.build());
         HotKeys { offsets: BTreeMap::from([(0, 0), (1, all)]), ..HotKeys::default() }.with_keys(counts)
     }

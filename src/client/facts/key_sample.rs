@@ -68,7 +68,8 @@ pub(super) fn stretches(offsets: &BTreeMap<PartitionIndex, Range<Offset>>) -> Ve
     }
     if cut.len() > STRETCHES_MAX {
         // Points at equal distances choose among them, so that a stretch is chosen as often as it is long.
-        let (distance, mut before) = (all as f64 / STRETCHES_MAX as f64, 0.0);
+        let distance = all as f64 / STRETCHES_MAX as f64;
+        let mut before = 0.0;
         cut.retain_mut(|stretch| {
             let points = ((before + stretch.weight) / distance).round() - (before / distance).round();
             before += std::mem::replace(&mut stretch.weight, points * distance);
@@ -82,7 +83,9 @@ impl KeyCounts {
     /// Counts the batches that a fetch from the start of a stretch has brought. False if none of them can be read.
     pub(super) fn add(&mut self, stretch: &SampledStretch, fetched: Bytes) -> bool {
         let Range { start, end } = stretch.offsets;
-        let (mut keys, mut next, mut decoded_bytes) = (BTreeMap::<_, u64>::new(), start, 0);
+        let mut keys = BTreeMap::<_, u64>::new();
+        let mut next = start;
+        let mut decoded_bytes = 0;
         let end = end.min(start.saturating_add(RECORDS_MAX));
         for (header, batch) in batches(fetched).map_while(Result::ok) {
             if next >= end || decoded_bytes >= DECODED_BYTES_ENOUGH {
@@ -99,7 +102,8 @@ impl KeyCounts {
             if !header.is_control() && visit_bounded(&batch, &choice, HEADERS_MAX, count).is_err() {
                 break;
             }
-            (next, decoded_bytes) = (header.next_offset().clamp(next, end), decoded_bytes + bytes);
+            next = header.next_offset().clamp(next, end);
+            decoded_bytes = decoded_bytes + bytes;
         }
         for (key, seen) in keys.into_iter().filter(|_| next > start) {
             let tally = self.0.entry(key).or_default();
@@ -148,7 +152,8 @@ mod tests {
         assert_eq!(cut, [(0, 5..1005), (0, 1005..2005), (0, 2005..2505), (2, 0..10)]);
         let many = stretches(&(0..10_000).map(|index| (index, 0..if index == 77 { 1_000_000 } else { 100 })).collect());
         let weight = |of: &dyn Fn(i32) -> bool| many.iter().filter(|it| of(it.partition)).map(|it| it.weight).sum();
-        let (hot, all): (f64, f64) = (weight(&|index| index == 77), weight(&|_| true));
+        let hot: f64 = weight(&|index| index == 77);
+        let all: f64 = weight(&|_| true);
         assert!(many.len() <= STRETCHES_MAX && (all - 1_999_900.0).abs() < 1.0, "{} of {all}", many.len());
         assert!((hot / all - 0.5).abs() < 0.02, "{hot} of {all}");
     }
@@ -166,17 +171,20 @@ mod tests {
 
     #[test]
     fn a_record_with_too_many_headers_is_left_out() {
-        let (mut builder, header) = (BatchBuilder::new(0), ottla_records::Header { key: Bytes::new(), value: None });
+        let mut builder = BatchBuilder::new(0);
+        let header = ottla_records::Header { key: Bytes::new(), value: None };
         builder.push(0, Some(b"many"), None, &vec![header; HEADERS_MAX + 1]);
         builder.push(0, Some(b"none"), None, &[]);
-        let (mut counts, stretch) = (KeyCounts::default(), SampledStretch { partition: 0, offsets: 0..2, weight: 2.0 });
+        let mut counts = KeyCounts::default();
+        let stretch = SampledStretch { partition: 0, offsets: 0..2, weight: 2.0 };
         assert!(counts.add(&stretch, builder.build()));
         assert!(counts.0.keys().eq([&Some(CountedKey::of(b"none"))]));
     }
 
     #[test]
     fn long_keys_stay_apart_and_a_batch_that_swells_is_not_read() {
-        let (mut counts, stretch) = (KeyCounts::default(), SampledStretch { partition: 0, offsets: 0..2, weight: 2.0 });
+        let mut counts = KeyCounts::default();
+        let stretch = SampledStretch { partition: 0, offsets: 0..2, weight: 2.0 };
         let [one, other] = ["a", "b"].map(|end| "k".repeat(500) + end);
         assert!(counts.add(&stretch, batch(&[&one, &other], b"", Codec::None)));
         assert!(!counts.add(&stretch, batch(&["large"], &vec![0; BATCH_BYTES_MAX], Codec::Zstd)));

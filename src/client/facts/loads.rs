@@ -73,7 +73,8 @@ impl KafkaClient {
 impl PartitionSkew {
     /// From the records of each partition. `None` with one partition, or with too few records to judge.
     pub(super) fn of(records: impl Iterator<Item = (PartitionIndex, f64)> + Clone) -> Option<PartitionSkew> {
-        let (partitions, all) = (records.clone().count(), records.clone().map(|(_, count)| count).sum::<f64>());
+        let partitions = records.clone().count();
+        let all = records.clone().map(|(_, count)| count).sum::<f64>();
         let (partition, most) = records.reduce(|most, next| if next.1 > most.1 { next } else { most })?;
         (partitions > 1 && all >= RECORDS_TO_JUDGE).then(|| {
             let others = (all - most) / (partitions - 1) as f64;
@@ -86,7 +87,9 @@ impl PartitionSkew {
 /// A sentence without its full stop.
 impl fmt::Display for PartitionSkew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (partition, share, even) = (self.partition, percent(self.share), percent(1.0 / self.partitions as f64));
+        let partition = self.partition;
+        let share = percent(self.share);
+        let even = percent(1.0 / self.partitions as f64);
         match self.is_skewed {
             true => write!(f, "Partition {partition} has {share} of the records; an even share would be {even}"),
             false => write!(f, "The records are spread evenly: the busiest partition has {share}"),

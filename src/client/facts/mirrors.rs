@@ -55,7 +55,8 @@ impl ClusterMirrors {
 
 impl MirrorFigures {
     pub fn of_partition(partition: &MirroredPartitionFacts) -> MirrorFigures {
-        let (state, progress) = (partition.state, partition.progress.as_ref());
+        let state = partition.state;
+        let progress = partition.progress.as_ref();
         if state == MirrorState::Stopped {
             let end = partition.stop_offset.filter(|offset| *offset >= 0);
             return MirrorFigures { state, source_end: partition.late_end, end, lag: Some(0), behind_ms: Some(0) };

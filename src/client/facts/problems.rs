@@ -195,7 +195,8 @@ impl ProblemFinder<'_> {
             (under_replicated, Degraded, ["is under-replicated", "are under-replicated"]),
         ];
         kinds.into_iter().filter(|(troubled, ..)| troubled.count > 0).map(|(troubled, grade, verbs)| {
-            let (subject, verb) = (counted(troubled.count, "partition"), verbs[usize::from(troubled.count > 1)]);
+            let subject = counted(troubled.count, "partition");
+            let verb = verbs[usize::from(troubled.count > 1)];
             let (cause, advice) = self.cause(troubled);
             let sentence = format!("{subject} {verb} because {cause}");
             let problem = ClusterProblem::new(grade, ProblemSubject::Partitions, sentence, advice);
@@ -274,7 +275,8 @@ impl ProblemFinder<'_> {
 
     fn absent_nodes(&self) -> impl Iterator<Item = ClusterProblem> {
         self.nodes.iter().filter_map(|node| {
-            let (led, mut grade) = (node.broker.as_ref().map_or(0, |broker| broker.led), ClusterGrade::Degraded);
+            let led = node.broker.as_ref().map_or(0, |broker| broker.led);
+            let mut grade = ClusterGrade::Degraded;
             let look = "Check the node's log and network connection";
             let (what, advice) = match node.standing {
                 NodeStanding::Fenced => (
@@ -311,7 +313,8 @@ impl ProblemFinder<'_> {
         }
         by_name.retain(|name, _| ![NO_CONTROLLER, VOTER_SILENT].contains(name));
         by_name.into_iter().map(|(name, (condition, nodes))| {
-            let (subject, several) = (capital(named(&nodes)), usize::from(nodes.len() > 1));
+            let subject = capital(named(&nodes));
+            let several = usize::from(nodes.len() > 1);
             let sentence = match name {
                 CATCHING_UP => format!("{subject} {} catching up", ["is", "are"][several]),
                 _ => format!("{subject} {}: {}", ["reports", "report"][several], condition.text),

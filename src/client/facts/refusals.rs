@@ -50,7 +50,8 @@ fn joined(mut parts: Vec<RefusedRequest>) -> Vec<RefusedRequest> {
             continue;
         };
         row.count += part.count;
-        (row.first_ms, row.last_ms) = (row.first_ms.min(part.first_ms), row.last_ms.max(part.last_ms));
+        row.first_ms = row.first_ms.min(part.first_ms);
+        row.last_ms = row.last_ms.max(part.last_ms);
         row.hosts.extend(part.hosts);
         row.nodes.extend(part.nodes);
     }

@@ -90,7 +90,8 @@ fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSur
     let (internal, of_users): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.is_internal);
     for topic in of_users.into_iter().chain(internal) {
         if !topic.is_internal {
-            (survey.topics, survey.partitions) = (survey.topics + 1, survey.partitions + topic.partitions.len());
+            survey.topics = survey.topics + 1;
+            survey.partitions = survey.partitions + topic.partitions.len();
         }
         for partition in &topic.partitions {
             for replica in &partition.replicas {
@@ -100,7 +101,8 @@ fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSur
                 broker.led += usize::from(partition.leader == Some(*replica));
             }
             let name = (topic.name.as_str(), partition.index);
-            let (in_sync, replicas) = (partition.isr.len(), partition.replicas.iter());
+            let in_sync = partition.isr.len();
+            let replicas = partition.replicas.iter();
             if partition.leader.is_none() {
                 survey.offline.note(name, replicas.map(|id| id.0), || "no eligible replica is online".into());
             } else if in_sync < replicas.len() {

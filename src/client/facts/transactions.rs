@@ -132,7 +132,8 @@ impl KafkaClient {
 
     /// Names the groups whose offset is where a transaction begins. False if it could not look at all of them.
     async fn find_waiting(&self, transactions: &mut [UnendedTransaction]) -> bool {
-        let (mut holders, mut topics) = (BTreeMap::new(), Vec::new());
+        let mut holders = BTreeMap::new();
+        let mut topics = Vec::new();
         for (number, transaction) in transactions.iter().enumerate().filter(|(_, one)| one.holds_back()) {
             for write in transaction.partitions.iter().filter(|write| write.first_offset == write.last_stable) {
                 holders.insert((write.topic.clone(), write.partition), (number, write.last_stable));
@@ -141,7 +142,8 @@ impl KafkaClient {
                 }
             }
         }
-        let (mut is_complete, mut groups) = (topics.len() <= TOPICS_SOUGHT_MAX, BTreeSet::new());
+        let mut is_complete = topics.len() <= TOPICS_SOUGHT_MAX;
+        let mut groups = BTreeSet::new();
         let readers = topics.iter().take(TOPICS_SOUGHT_MAX).map(|topic| self.group_overviews(Some(topic)));
         for readers in join_all(readers.collect::<Vec<_>>()).await {
             is_complete &= readers.as_ref().is_ok_and(|readers| readers.silent.is_empty());
@@ -205,7 +207,8 @@ impl<'a> KnownOwners<'a> {
         let answers = || coordinators.answers.iter().map(|(_, answer)| answer);
         let shards: BTreeSet<_> = answers().flat_map(|answer| &answer.shards).collect();
         let is_complete = coordinators.silent.is_empty() && answers().all(|answer| answer.shard_count == shards.len());
-        let (mut by_producer, mut partitions) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+        let mut by_producer = BTreeMap::<_, Vec<_>>::new();
+        let mut partitions = BTreeSet::new();
         for owner in answers().flat_map(|answer| &answer.owners) {
             by_producer.entry(owner.producer_id).or_default().push(owner);
             for (topic, indexes) in &owner.topics {
@@ -277,7 +280,8 @@ impl fmt::Display for OpenTransactions {
         match self.transactions.first() {
             Some(first) if first.holds_back() => first.fmt(f),
             Some(_) => {
-                let (open, limit) = (counted(self.transactions.len(), "open transaction"), LONG_TRANSACTION_MS);
+                let open = counted(self.transactions.len(), "open transaction");
+                let limit = LONG_TRANSACTION_MS;
                 write!(f, "No consumers are blocked. Found {open}; no transaction is older than {}", time_span(limit))
             }
             None if self.silent.is_empty() => f.write_str("No open transactions"),

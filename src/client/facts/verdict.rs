@@ -82,15 +82,18 @@ impl ClusterFindings {
     }
 
     pub(super) fn judge(self, with_history: bool) -> ClusterStatus {
-        let (nodes, history) = (self.nodes(), joined(self.replies.values().filter_map(NodeReply::report)));
-        let (has_quorum, lost_quorum) = (self.quorum.is_some(), self.lost_quorum.as_deref());
+        let nodes = self.nodes();
+        let history = joined(self.replies.values().filter_map(NodeReply::report));
+        let has_quorum = self.quorum.is_some();
+        let lost_quorum = self.lost_quorum.as_deref();
         let problems = ProblemFinder { nodes: &nodes, survey: &self.survey, has_quorum, lost_quorum }.all();
         let (grade, sentence) = match problems.first() {
             Some(first) => (first.grade, first.sentence.clone()),
             None => (ClusterGrade::Well, self.all_is_well(nodes.len())),
         };
         let ClusterFindings { cluster_id, source, quorum, survey: ClusterSurvey { topics, partitions, .. }, .. } = self;
-        let (now, history) = (history.last().copied(), if with_history { history } else { Vec::new() });
+        let now = history.last().copied();
+        let history = if with_history { history } else { Vec::new() };
         ClusterStatus { cluster_id, grade, sentence, problems, source, topics, partitions, nodes, quorum, now, history }
     }
 
@@ -122,7 +125,9 @@ impl ClusterFindings {
             let mut node = NodeOverview::new(id, standing);
             node.is_controller = facts.as_ref().is_some_and(|facts| facts.is_controller);
             node.disks = self.disks.get(&id).cloned().unwrap_or_default();
-            (node.why, node.address, node.broker) = (why, broker.address.clone(), Some(broker.clone()));
+            node.why = why;
+            node.address = broker.address.clone();
+            node.broker = Some(broker.clone());
             node.facts = facts.map(|facts| NodeFacts { disks: Vec::new(), ..facts });
             nodes.insert(id, node);
         }

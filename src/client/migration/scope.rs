@@ -105,8 +105,9 @@ impl AclChoice {
     }
 
     pub fn has(&self, Acl { pattern, rule }: &Acl) -> bool {
-        let (kind, operation, permission) =
-            (pattern.resource_type.name(), rule.operation.name(), rule.permission.name());
+        let kind = pattern.resource_type.name();
+        let operation = rule.operation.name();
+        let permission = rule.permission.name();
         self.rules.has(&[kind, &pattern.name, operation, permission, &rule.principal].join("\0"))
     }
 }
@@ -137,7 +138,8 @@ mod tests {
             pattern_type: PatternType::Literal,
             name: "t".into(),
         };
-        let (principal, host) = ("User:a".to_owned(), "*".to_owned());
+        let principal = "User:a".to_owned();
+        let host = "*".to_owned();
         let rule = AclRule { principal, host, operation: Operation::Read, permission: Permission::Allow };
         let acl = Acl { pattern, rule };
         let has = |include, exclude| AclChoice::new(&list(include), &list(exclude)).unwrap().has(&acl);

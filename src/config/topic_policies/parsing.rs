@@ -77,7 +77,8 @@ fn policy(name: &str, item: &Value) -> Result<TopicPolicy, String> {
     }
     let protection = fields.get("deletion_protection").map_or(Some(false), Value::as_bool);
     let has_deletion_protection = protection.ok_or("deletion_protection: expected true or false")?;
-    let (name, definition) = (name.to_owned(), fields.clone());
+    let name = name.to_owned();
+    let definition = fields.clone();
     Ok(TopicPolicy { name, has_deletion_protection, definition, topics, exclude, rules })
 }
 
@@ -140,7 +141,8 @@ fn range(
         Some(value) => scalar(value).and_then(|text| parse(&text)).map(Some).map_err(|why| format!("{field}: {why}")),
         None => Ok(None),
     };
-    let (min, max) = (read("min")?, read("max")?);
+    let min = read("min")?;
+    let max = read("max")?;
     match (&min, &max) {
         (None, None) => Err("expected min, max or both".to_owned()),
         (Some(min), Some(max)) if amount(subject, min) > amount(subject, max) => {

@@ -69,14 +69,16 @@ impl PolicyRule {
     /// The value of `after` in words, if the rule does not allow it and it is worse than the value of `before`.
     pub(super) fn rejected_value(&self, before: Option<&TopicOutline>, after: &TopicOutline) -> Option<String> {
         let subject = self.subject();
-        let (old, new) = (before.map(|topic| topic.value(subject)), after.value(subject));
+        let old = before.map(|topic| topic.value(subject));
+        let new = after.value(subject);
         let is_rejected = match self {
             PolicyRule::OneOf { values, .. } => {
                 new.as_ref().is_none_or(|value| !values.contains(value)) && old.as_ref() != Some(&new)
             }
             PolicyRule::Range { min, max, .. } => {
                 let number = |text: Option<&str>| amount(subject, text?);
-                let (previous, value) = (number(old.flatten().as_deref()), number(new.as_deref())?);
+                let previous = number(old.flatten().as_deref());
+                let value = number(new.as_deref())?;
                 let is_too_low = number(min.as_deref()).is_some_and(|min| value < min);
                 let is_too_high = number(max.as_deref()).is_some_and(|max| value > max);
                 (is_too_low && previous.is_none_or(|previous| value < previous))

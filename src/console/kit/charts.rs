@@ -41,7 +41,8 @@ pub(crate) struct ValueAxis {
 /// A card with up to three lines.
 pub(crate) fn chart(title: &str, time: &TimeAxis, curves: &[Curve<'_>], ValueAxis { unit, base }: ValueAxis) -> Markup {
     let peak = curves.iter().flat_map(|curve| &curve.points).map(|(_, value)| *value).fold(0.0, f64::max);
-    let (middle, span_ms) = (round_above(peak / 2.0, base), (time.during.end - time.during.start).max(1));
+    let middle = round_above(peak / 2.0, base);
+    let span_ms = (time.during.end - time.during.start).max(1);
     let place = |(at_ms, value): &(WallMillis, f64)| {
         let x = (at_ms - time.during.start) as f64 / span_ms as f64;
         (x.clamp(0.0, 1.0) * WIDTH, HEIGHT * (1.0 - value / (2.0 * middle)))

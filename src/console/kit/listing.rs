@@ -71,7 +71,8 @@ impl<'a, T> Listing<'a, T> {
     /// The main list of a page; screen readers get its title.
     pub(crate) fn new(title: &'a str, rows: impl IntoIterator<Item = &'a T>) -> Self {
         let (columns, prefix, tools) = Default::default();
-        let (rows, empty) = (rows.into_iter().collect(), empty("None", html! {}));
+        let rows = rows.into_iter().collect();
+        let empty = empty("None", html! {});
         Listing { title, rows, columns, searched: None, prefix, is_titled: false, tools, empty, totals: None }
     }
 
@@ -137,7 +138,8 @@ impl<'a, T> Listing<'a, T> {
     pub(crate) fn render(mut self, visit: &Visit) -> Markup {
         let query = ListQuery::new(visit, self.is_titled.then_some(self.title));
         let (all, matching) = self.totals.unwrap_or_else(|| self.cut_to_page(&query));
-        let (had_rows, ListQuery { filter, sort, .. }) = (all > 0, &query);
+        let had_rows = all > 0;
+        let ListQuery { filter, sort, .. } = &query;
         let first_page = visit.here().with(&self.parameter("page"), "");
         let is_searched = self.searched.is_some() && had_rows;
         html! {
@@ -222,7 +224,8 @@ impl<'a, T> Listing<'a, T> {
 
     /// An empty heading is for a column of buttons.
     fn heading(&self, column: &ListedColumn<'a, T>, first_page: &Link, sort: &str) -> Markup {
-        let (ascending, descending) = (slug(column.heading), format!("-{}", slug(column.heading)));
+        let ascending = slug(column.heading);
+        let descending = format!("-{}", slug(column.heading));
         let (state, next) = match sort {
             _ if column.order.is_none() => (None, None),
             _ if sort == ascending => (Some("ascending"), Some(descending)),

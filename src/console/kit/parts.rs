@@ -39,7 +39,8 @@ pub(crate) fn none() -> Markup {
 
 /// `5 min ago`, with the time itself for a pointer.
 pub(crate) fn moment(at_ms: WallMillis, now_ms: WallMillis) -> Markup {
-    let (exact, age_ms) = (timestamp_text(at_ms.clamp(0, 253_402_300_799_999)), now_ms.saturating_sub(at_ms));
+    let exact = timestamp_text(at_ms.clamp(0, 253_402_300_799_999));
+    let age_ms = now_ms.saturating_sub(at_ms);
     html! {
         time.nowrap datetime=(exact) title=(exact) {
             @if age_ms < 1000 { "just now" } @else { (time_span(age_ms)) " ago" }

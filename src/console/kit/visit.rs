@@ -158,8 +158,8 @@ impl Visit {
 
     /// `None` for an empty field. The error calls it by its `label`.
     pub(crate) fn number<T: FromStr>(&self, name: &str, label: &str) -> Result<Option<T>, PageFailure> {
-        let (text, wrong) =
-            (self.text(name), |text| format!("{label}: '{text}' is not a valid number or is out of range"));
+        let text = self.text(name);
+        let wrong = |text| format!("{label}: '{text}' is not a valid number or is out of range");
         (!text.is_empty()).then(|| text.parse().map_err(|_| PageFailure::invalid(wrong(text)))).transpose()
     }
 }

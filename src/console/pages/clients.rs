@@ -28,7 +28,8 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
             return banner(Tone::Warn, "Could not load clients", html! { p { (name(&String::from(error))) } });
         }
     };
-    let (now_ms, used) = (visit.now_ms(), |client: &ConnectedClient| client.topics.get(topic).copied());
+    let now_ms = visit.now_ms();
+    let used = |client: &ConnectedClient| client.topics.get(topic).copied();
     let nobody = if found.is_everybodys {
         "No connected clients use this topic"
     } else {
@@ -47,7 +48,8 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
 
 async fn list(visit: Visit) -> PageOutcome {
     let inquiry = ClientsInquiry { topics_max: Some(TOPICS_LISTED), ..ClientsInquiry::default() };
-    let (found, now_ms) = (visit.client().find_clients(&inquiry).await?, visit.now_ms());
+    let found = visit.client().find_clients(&inquiry).await?;
+    let now_ms = visit.now_ms();
     let table = with_identity(Listing::new("Clients", &found.clients), &visit)
         .searched(|client| {
             let ConnectedClient { client_id, principal, host, topics, groups, transactional_ids, .. } = client;
@@ -74,11 +76,13 @@ async fn show(visit: Visit) -> PageOutcome {
         .text("host")
         .parse()
         .map_err(|_| PageFailure::invalid("The 'host' parameter in the URL must be an IP address"))?;
-    let (principal, client_id) = (Some(principal.to_owned()), Some(id.to_owned()));
+    let principal = Some(principal.to_owned());
+    let client_id = Some(id.to_owned());
     let inquiry = ClientsInquiry { principal, client_id, host: Some(host), ..ClientsInquiry::default() };
     let kafka = visit.client();
     let (found, refused) = join(kafka.find_clients(&inquiry), kafka.refusals()).await;
-    let (found, mut refused) = (found?, refused?.refusals);
+    let found = found?;
+    let mut refused = refused?.refusals;
     refused.retain(|row| {
         Some(&row.principal) == inquiry.principal.as_ref()
             && row.client_id == id
@@ -202,7 +206,8 @@ fn versions(client: &ConnectedClient) -> Markup {
 }
 
 fn topics(visit: &Visit, client: &ConnectedClient) -> Markup {
-    let (rows, now_ms): (Vec<_>, _) = (client.topics.iter().collect(), visit.now_ms());
+    let rows: Vec<_> = client.topics.iter().collect();
+    let now_ms = visit.now_ms();
     Listing::titled("Topics", &rows)
         .column("Name", |(topic, _)| html! { a href=(visit.first_tab_link(topic)) { (name(topic)) } })
         .column("Activity", |(_, used)| uses(used))

@@ -118,10 +118,13 @@ pub(super) async fn find(
         "rebalances-last-hour" => GroupSort::Rebalances,
         _ => GroupSort::Id,
     };
-    let (topic, filter, is_descending) = (topic.map(str::to_owned), query.filter.into(), query.sort.starts_with('-'));
+    let topic = topic.map(str::to_owned);
+    let filter = query.filter.into();
+    let is_descending = query.sort.starts_with('-');
     let inquiry = GroupPageInquiry { topic, filter, sort, is_descending, ..GroupPageInquiry::default() };
     let _memory = visit.caller.reserve_list(ClusterList::GroupPage).await?;
-    let (client, wanted) = (visit.client(), query.rows(usize::MAX));
+    let client = visit.client();
+    let wanted = query.rows(usize::MAX);
     let (found, counts) = group_rows(&client, inquiry.clone(), wanted.clone()).await?;
     match query.rows(counts.matching) {
         last if last.start < wanted.start => Ok(group_rows(&client, inquiry, last).await?),

@@ -74,7 +74,8 @@ fn keys(found: &HotKeys) -> Markup {
 }
 
 fn partitions(found: &HotKeys) -> Markup {
-    let (mut busiest, all) = (Vec::from_iter(&found.offsets), found.offsets.values().sum::<u64>().max(1));
+    let mut busiest = Vec::from_iter(&found.offsets);
+    let all = found.offsets.values().sum::<u64>().max(1);
     busiest.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let skewed = found.skew.filter(|skew| skew.is_skewed).map(|skew| skew.partition);
     html! {

@@ -40,7 +40,8 @@ async fn list(visit: Visit) -> PageOutcome {
             html! { span.folded { (name(&it.bootstrap_servers)) } small { (name(&it.source_cluster_id)) } }
         })
         .column("State", |it| {
-            let (syncing, started) = (words::syncing(it), words::started(it));
+            let syncing = words::syncing(it);
+            let started = words::started(it);
             html! { span.prose { (words::states(it)) } small { (syncing) ". " (name(&started)) "." } }
         })
         .or_else(empty("No mirrors", nothing))
@@ -55,7 +56,8 @@ async fn list(visit: Visit) -> PageOutcome {
 }
 
 async fn partitions(visit: Visit) -> PageOutcome {
-    let (found, wanted) = (visit.client().mirrors().await?, visit.text("name"));
+    let found = visit.client().mirrors().await?;
+    let wanted = visit.text("name");
     let mut topics = found.mirrors.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (mirror, topic)));
     let unknown = || PageFailure::not_found(format!("Topic {wanted} is not mirrored"));
     let (mirror, topic) = topics.find(|(_, topic)| topic.name == wanted).ok_or_else(unknown)?;

@@ -29,7 +29,8 @@ async fn show(visit: Visit) -> PageOutcome {
         join4(client.cluster_status(true), client.tier_overview(None), upgrade::status(&client), groups).await;
     let upgrade = upgrade.ok();
     let pending = upgrade.as_ref().and_then(|upgrade| upgrade.pending());
-    let (status, tier) = (status?, tier.unwrap_or_default());
+    let status = status?;
+    let tier = tier.unwrap_or_default();
     let body = html! {
         div.verdict { (verdict(&visit, &status)) }
         // Each part keeps its place, so that a refresh changes only what differs.

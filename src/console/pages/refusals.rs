@@ -31,7 +31,8 @@ pub(super) fn with_columns<'a>(
 }
 
 async fn list(visit: Visit) -> PageOutcome {
-    let (found, now_ms) = (visit.client().refusals().await?, visit.now_ms());
+    let found = visit.client().refusals().await?;
+    let now_ms = visit.now_ms();
     let table = with_columns(Listing::new("Rejected requests", &found.refusals), now_ms, |it| {
         it.column("Client", client)
     })

@@ -85,7 +85,8 @@ async fn list(visit: Visit) -> PageOutcome {
 }
 
 async fn preview(visit: Visit) -> PageOutcome {
-    let (producer_id, found) = (producer_of(&visit)?, visit.client().open_transactions(None).await?);
+    let producer_id = producer_of(&visit)?;
+    let found = visit.client().open_transactions(None).await?;
     let hanging = found.hanging(producer_id).map_err(|why| PageFailure::new(409, why))?;
     let table = Listing::titled("Partitions", &hanging.partitions)
         .column("Topic", |write| html! { a href=(visit.topic_link(&write.topic)) { (name(&write.topic)) } })

@@ -212,7 +212,8 @@ impl RebalanceTrigger {
     /// Judges a departure by the times at which the member joined, and at which its offsets last moved.
     pub(super) fn judge_quiet(&mut self, joined_ms: Option<WallMillis>, moved_ms: Option<WallMillis>) {
         let silent_ms = if self.cause == RebalanceCause::SessionExpired { self.session_timeout_ms } else { 0 };
-        let (gone_ms, timeout_ms) = (self.at_ms - i64::from(silent_ms), i64::from(self.rebalance_timeout_ms));
+        let gone_ms = self.at_ms - i64::from(silent_ms);
+        let timeout_ms = i64::from(self.rebalance_timeout_ms);
         let is_before = |at_ms: Option<WallMillis>, by_ms| at_ms.is_none_or(|at| gone_ms.saturating_sub(at) >= by_ms);
         let join_slack_ms = if silent_ms > 0 { QUIET_SLACK_MS } else { JOIN_SLACK_MS };
         self.was_quiet = timeout_ms > 0

@@ -66,19 +66,23 @@ impl ClassicGroup {
     /// True if the last assignment took partitions from a member, which has given them up since.
     fn has_revoked(&self, member_id: &str, before: &ConsumerSubscription, next: &ConsumerSubscription) -> bool {
         let assigned = self.members.get(member_id).and_then(|member| self.assigned(&member.assignment));
-        let (owned, owns) = (named_set(&before.owned), named_set(&next.owned));
+        let owned = named_set(&before.owned);
+        let owns = named_set(&next.owned);
         assigned.is_some_and(|assigned| owned.difference(&assigned).any(|taken| !owns.contains(taken)))
     }
 
     /// Compares the members' assignments with the next ones: the partitions that go to a member which did not have
     /// them, and whether the number of all partitions differs.
     pub(super) fn moves(&self, next: &BTreeMap<MemberId, Bytes>) -> Option<(usize, bool)> {
-        let (mut moved, mut all_before, mut all_next) = (0, 0, 0);
+        let mut moved = 0;
+        let mut all_before = 0;
+        let mut all_next = 0;
         for (member_id, member) in self.members.iter() {
             let before = self.assigned(&member.assignment)?;
             let next = self.assigned(&next.get(member_id).cloned().unwrap_or_default())?;
             moved += next.difference(&before).count();
-            (all_before, all_next) = (all_before + before.len(), all_next + next.len());
+            all_before = all_before + before.len();
+            all_next = all_next + next.len();
         }
         Some((moved, all_before != all_next))
     }

@@ -200,7 +200,8 @@ impl GroupShard {
 
     /// Deletes expired offsets, and groups without members and offsets.
     pub(super) fn expire_offsets(&self, context: &DecisionContext<'_>) -> Decision<GroupShard> {
-        let (now, limits) = (context.now, GroupLimits::of(context));
+        let now = context.now;
+        let limits = GroupLimits::of(context);
         let mut tombstones = Tombstones::default();
         for (group_id, entry) in &self.groups {
             // Without its offsets, a delay topic would deliver its records again.

@@ -36,7 +36,8 @@ where
     Group: From<ModernGroup<K>>,
 {
     pub(super) fn into_decision(mut self) -> Decision<GroupShard> {
-        let (now, notes) = (self.context.now, self.take_notes());
+        let now = self.context.now;
+        let notes = self.take_notes();
         let next = match self.downgraded {
             Some(classic) => {
                 self.records.extend(classic.records);

@@ -41,7 +41,8 @@ impl RebalanceTrigger {
 
     /// The cause for the developer of an application.
     pub fn sentence(&self) -> String {
-        let (who, session) = (self.subject(), time_span(self.session_timeout_ms.into()));
+        let who = self.subject();
+        let session = time_span(self.session_timeout_ms.into());
         let timeout = time_span(self.rebalance_timeout_ms.into());
         let saying = self.reason.as_deref().map_or_else(String::new, |reason| format!(": \"{}\"", printable(reason)));
         let removed = |what: &str| format!("{who} was removed because it {what}.");

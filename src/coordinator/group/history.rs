@@ -107,7 +107,8 @@ impl RebalanceHistory {
         if trigger.cause != RebalanceCause::StaticStayedAway {
             trigger.judge_quiet(earlier.map(|earlier| earlier.at_ms), (group.moved_ms)(read));
         } else if let Some(left) = earlier.filter(|earlier| earlier.cause == RebalanceCause::StaticLeft) {
-            (trigger.was_quiet, trigger.lived_on) = (left.was_quiet, left.lived_on);
+            trigger.was_quiet = left.was_quiet;
+            trigger.lived_on = left.lived_on;
         }
         trigger
     }

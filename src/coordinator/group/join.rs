@@ -165,7 +165,8 @@ impl ClassicUpdate {
     fn rename_static(&mut self, old_id: &MemberId, new_id: &MemberId) {
         let group = &mut self.group;
         let Some((_, mut member)) = group.members.remove(old_id) else { return };
-        let (joining, syncing) = (member.joining.take(), member.syncing.take());
+        let joining = member.joining.take();
+        let syncing = member.syncing.take();
         member.is_new = false;
         if let Some(instance) = &member.instance_id {
             group.instances.insert(instance.clone(), new_id.clone());

@@ -78,7 +78,8 @@ impl ClassicMembers {
     /// Changes a member; `None` if there is no such member.
     pub(super) fn change<T>(&mut self, member_id: &str, change: impl FnOnce(&mut ClassicMember) -> T) -> Option<T> {
         let member = Arc::make_mut(self.members.get_mut(member_id)?);
-        let (was_joining, offered) = (member.joining.is_some(), member.protocols.clone());
+        let was_joining = member.joining.is_some();
+        let offered = member.protocols.clone();
         let result = change(member);
         self.joining = self.joining + usize::from(member.joining.is_some()) - usize::from(was_joining);
         if !Arc::ptr_eq(&offered, &member.protocols) {

@@ -121,7 +121,8 @@ impl GroupEntry {
 
     fn listed(&self, id: &GroupId) -> ListedGroup {
         let group = &self.group;
-        let (group_type, protocol_type) = (group.group_type(), group.protocol_type());
+        let group_type = group.group_type();
+        let protocol_type = group.protocol_type();
         ListedGroup { group: id.clone(), group_type, protocol_type, state: group.state() }
     }
 }
@@ -401,7 +402,8 @@ impl GroupShard {
     /// Replays a record of a group whose coordinator assigns. Any but a tombstone may be the first that compaction has
     /// left.
     fn replay_modern(&mut self, record: &GroupRecord) {
-        let (id, group_type) = (record.group(), record.group_type());
+        let id = record.group();
+        let group_type = record.group_type();
         if self.type_of(id) != group_type {
             let Some(group_type) = group_type.filter(|_| !record.is_tombstone()) else { return };
             self.groups.insert(id.clone(), GroupEntry { is_stored: true, group: Group::new(group_type) });
@@ -580,12 +582,16 @@ impl Shard for GroupShard {
         let moved_ms = |read: &ReadPartitions| {
             read.iter().filter_map(|(topic, index)| Some(self.offsets.pace(&id, topic, *index)?.moved_ms)).max()
         };
-        let (members, is_settled) = (group.size(), || group.is_settled());
+        let members = group.size();
+        let is_settled = || group.is_settled();
         let after = GroupAfter { id: &id, now, members, is_settled: &is_settled, moved_ms: &moved_ms };
         let trigger = self.history.note(&after, notes);
         if was != group.state() {
-            let (state, generation, trigger) = (group.state().name(), group.generation(), trigger.as_ref());
-            let (cause, reason) = (trigger.map(RebalanceTrigger::name), trigger.and_then(|it| it.reason.as_deref()));
+            let state = group.state().name();
+            let generation = group.generation();
+            let trigger = trigger.as_ref();
+            let cause = trigger.map(RebalanceTrigger::name);
+            let reason = trigger.and_then(|it| it.reason.as_deref());
             let member = trigger.and_then(|trigger| trigger.member.as_ref()).map(|member| &*member.member_id);
             tracing::info!(group = &*id, state, generation, members, cause, member, reason, "group changed state");
         }

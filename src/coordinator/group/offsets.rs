@@ -324,7 +324,8 @@ mod tests {
     }
 
     fn value(offset: Offset, commit_ms: WallMillis) -> OffsetValue {
-        let (metadata, topic_id) = ("".into(), KafkaUuid::ZERO);
+        let metadata = "".into();
+        let topic_id = KafkaUuid::ZERO;
         OffsetValue { offset, leader_epoch: -1, metadata, commit_ms, expire_ms: None, topic_id }
     }
 
@@ -462,7 +463,8 @@ mod tests {
     #[test]
     fn groups_and_topics_are_forgotten_whole() {
         let mut offsets = sample();
-        let (old, new) = (KafkaUuid(1), KafkaUuid(2));
+        let old = KafkaUuid(1);
+        let new = KafkaUuid(2);
         offsets.replay(4, key("b", "t", 1), Some(OffsetValue { topic_id: new, ..value(1, 0) }), None);
         assert_eq!(offsets.tombstones_of_topic("t", old).len(), 3, "the new topic's offset stays");
         assert_eq!(offsets.tombstones_of_topic("t", new).len(), 4);

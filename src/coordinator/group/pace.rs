@@ -49,7 +49,8 @@ impl OffsetPace {
         }
         self.latest = (at_ms, offset);
         if at_ms.saturating_sub(self.newer.0) >= STEP_MS {
-            (self.older, self.newer) = (self.newer, self.latest);
+            self.older = self.newer;
+            self.newer = self.latest;
         }
         if offset != before {
             self.moved_ms = at_ms;

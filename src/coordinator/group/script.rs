@@ -99,7 +99,8 @@ impl Scripted for GroupShard {
                 (Group::Streams(replayed), Group::Streams(live)) => replayed.hard() == live.hard(),
                 _ => false,
             };
-            let (replayed, live) = (&replayed.groups[&id].group, &self.groups[&id].group);
+            let replayed = &replayed.groups[&id].group;
+            let live = &self.groups[&id].group;
             assert!(is_same, "the replayed group {id} is {replayed:?}, the live one {live:?}");
         }
     }
@@ -199,7 +200,8 @@ fn join(words: &ScriptLine<'_>) -> JoinGroup {
     let metadata = match words.named("owned") {
         None => subscription(words.list("topics", "t").collect()),
         Some(owned) => {
-            let (topics, owned) = (words.list("topics", "t").map(Into::into).collect(), named_partitions(owned));
+            let topics = words.list("topics", "t").map(Into::into).collect();
+            let owned = named_partitions(owned);
             ConsumerSubscription { topics, user_data: None, owned, generation: -1, rack_id: None }.encode_as(1)
         }
     };
@@ -311,7 +313,8 @@ fn show_record(record: &GroupRecord) -> String {
         }
         GroupRecord::ClassicGroup(group, None) => format!("record {group} gone"),
         GroupRecord::ClassicGroup(group, Some(value)) => {
-            let (kind, protocol) = (&value.protocol_type, or_dash(value.protocol.as_deref()));
+            let kind = &value.protocol_type;
+            let protocol = or_dash(value.protocol.as_deref());
             let leader = or_dash(value.leader.as_deref());
             let mut text = format!("record {group} gen={} {kind} {protocol} leader={leader}", value.generation);
             for member in &value.members {
@@ -363,7 +366,8 @@ fn show_answer(answer: &GroupAnswer) -> String {
 fn show_rebalances(group: &GroupStanding) -> String {
     let mut text = format!("rebalances since {}ms", group.counted_since_ms);
     for entry in &group.rebalances {
-        let (headline, began_ms) = (entry.headline(), entry.began_ms);
+        let headline = entry.headline();
+        let began_ms = entry.began_ms;
         let _ = write!(text, "\n    {began_ms}ms {}{}", headline.name(), if headline.is_fault() { "!" } else { "" });
         let _ = match entry.ended_ms {
             _ if !entry.is_rebalance => write!(text, " no rebalance"),

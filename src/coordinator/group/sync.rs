@@ -74,7 +74,8 @@ impl ClassicUpdate {
     /// nothing.
     fn assign(&mut self, mut assignments: BTreeMap<MemberId, Bytes>) {
         if let Some((moved, has_other_partitions)) = self.group.moves(&assignments) {
-            (self.notes.moved, self.notes.has_other_partitions) = (Some(moved), has_other_partitions);
+            self.notes.moved = Some(moved);
+            self.notes.has_other_partitions = has_other_partitions;
         }
         let member_ids: Vec<MemberId> = self.group.members.ids().cloned().collect();
         for member_id in &member_ids {
@@ -107,7 +108,8 @@ impl ClassicUpdate {
     }
 
     fn synced(&self, assignment: Bytes) -> Synced {
-        let (protocol_type, protocol) = (self.group.protocol_type.clone(), self.group.protocol.clone());
+        let protocol_type = self.group.protocol_type.clone();
+        let protocol = self.group.protocol.clone();
         Synced { protocol_type, protocol, assignment }
     }
 }

@@ -39,8 +39,11 @@ pub(super) struct ClassicUpdate {
 impl ClassicUpdate {
     /// Begins an update of the group called `id`, whose state is `group`.
     pub(super) fn new(id: GroupId, now: WallMillis, limits: GroupLimits, group: ClassicGroup) -> ClassicUpdate {
-        let (was, notes) = (group.state(), RebalanceNotes::default());
-        let (records, answers, timers) = (Vec::new(), Vec::new(), Vec::new());
+        let was = group.state();
+        let notes = RebalanceNotes::default();
+        let records = Vec::new();
+        let answers = Vec::new();
+        let timers = Vec::new();
         ClassicUpdate { id, was, now, limits, group, records, answers, timers, notes }
     }
 

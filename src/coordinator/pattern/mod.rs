@@ -60,7 +60,8 @@ mod tests {
     fn expressions_mean_what_they_do_in_re2j() {
         let golden = include_str!("re2j.golden");
         let mut lines = golden.lines().map(|line| serde_json::from_str::<Vec<String>>(line).unwrap());
-        let (names, mut wrong) = (lines.next().unwrap(), Vec::new());
+        let names = lines.next().unwrap();
+        let mut wrong = Vec::new();
         for line in lines {
             let [text, expected] = &line[..] else { panic!("{line:?}") };
             for alphabet in [Alphabet::Unicode, Alphabet::Ascii] {

@@ -115,7 +115,8 @@ impl ShareStateShard {
         if state_epoch < state.state_epoch {
             return Err(ErrorCode::FencedStateEpoch);
         }
-        let (snapshot_epoch, leader_epoch) = (state.snapshot_epoch, state.leader_epoch);
+        let snapshot_epoch = state.snapshot_epoch;
+        let leader_epoch = state.leader_epoch;
         let update = ShareUpdate { snapshot_epoch, leader_epoch, start, batches, complete_count };
         Ok((vec![next_record(context, key, state, update)], ShareStateAnswer::WriteShareState(())))
     }
@@ -174,7 +175,8 @@ impl ShareStateShard {
         let is_cold = |state: &ShareState| context.now.saturating_sub(state.written_ms) >= interval_ms;
         let mut cold: Vec<_> = self.states.iter().filter(|(_, state)| is_cold(state)).collect();
         cold.sort_by_key(|(_, state)| state.snapshot_at);
-        let (mut records, mut batches) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut batches = 0;
         for (key, state) in &cold {
             if records.len() >= DELETED_MAX || batches > SWEPT_BATCHES_MAX {
                 break;

@@ -80,8 +80,10 @@ impl MessageField for DeliveryBatch {
     }
 
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<DeliveryBatch, String> {
-        let (first, last) = (Offset::read(message, name)?, Offset::read(message, name)?);
-        let (state, count) = (i8::read(message, name)?, i16::read(message, name)?);
+        let first = Offset::read(message, name)?;
+        let last = Offset::read(message, name)?;
+        let state = i8::read(message, name)?;
+        let count = i16::read(message, name)?;
         message.tagged_fields(|_, _| Ok(false))?;
         let impossible =
             || format!("{name} is invalid: offsets {first} to {last}, delivery state {state}, delivery count {count}");
@@ -102,7 +104,8 @@ impl SharePartitionKey {
     pub fn parse(text: &str) -> Option<SharePartitionKey> {
         let mut parts = text.rsplitn(3, ':');
         let partition = parts.next()?.parse::<PartitionIndex>().ok().filter(|partition| *partition >= 0)?;
-        let (topic, group) = (KafkaUuid::parse(parts.next()?)?, parts.next()?);
+        let topic = KafkaUuid::parse(parts.next()?)?;
+        let group = parts.next()?;
         (!group.is_empty()).then(|| SharePartitionKey { group: group.into(), topic, partition })
     }
 }

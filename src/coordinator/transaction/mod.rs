@@ -84,7 +84,8 @@ impl TransactionShard {
     }
 
     fn init(&self, context: &DecisionContext<'_>, request: InitTransactionalId, id: RequestId) -> Decision<Self> {
-        let (now, version) = (context.now, context.image.features.transaction_version());
+        let now = context.now;
+        let version = context.image.features.transaction_version();
         let allowed = 1..=context.config.broker().transaction_max_timeout_ms;
         if request.timeout_ms.is_some_and(|timeout_ms| !allowed.contains(&timeout_ms)) {
             return Decision::refuse(id, ErrorCode::InvalidTransactionTimeout);
@@ -141,7 +142,8 @@ impl TransactionShard {
     }
 
     fn add_partitions(&self, context: &DecisionContext<'_>, request: AddPartitions, id: RequestId) -> Decision<Self> {
-        let (now, version) = (context.now, context.image.features.transaction_version());
+        let now = context.now;
+        let version = context.image.features.transaction_version();
         let entry = match self.entry(&request.id) {
             Ok(entry) => entry,
             Err(code) => return Decision::refuse(id, code),
@@ -257,7 +259,8 @@ impl TransactionShard {
 
     /// Completes a transaction, and adds the partitions that waited for that to the next one.
     fn complete(&self, context: &DecisionContext<'_>, request: &CompleteTransaction, id: RequestId) -> Decision<Self> {
-        let (now, version) = (context.now, context.image.features.transaction_version());
+        let now = context.now;
+        let version = context.image.features.transaction_version();
         let done = TransactionAnswer::CompleteTransaction(());
         let is_it = |entry: &&IdEntry| entry.value.state.is_prepared() && entry.value.producer() == request.producer;
         let Some(entry) = self.ids.get(&request.id).filter(is_it) else { return Decision::answer(id, done) };

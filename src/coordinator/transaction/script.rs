@@ -179,7 +179,8 @@ fn show_answer(answer: &TransactionAnswer) -> String {
         }
         TransactionAnswer::DescribeTransaction(None) => "unknown".to_owned(),
         TransactionAnswer::DescribeTransaction(Some(known)) => {
-            let (state, producer) = (known.state.name(), show_producer(known.producer));
+            let state = known.state.name();
+            let producer = show_producer(known.producer);
             format!(
                 "{state} {producer} since {} for {}{}",
                 known.start_ms,

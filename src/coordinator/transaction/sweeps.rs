@@ -53,7 +53,8 @@ impl TransactionShard {
     pub(super) fn abort_timed_out(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
         let version = context.image.features.transaction_version();
         let mut decision: Decision<TransactionShard> = Decision::nothing();
-        let (mut batch, mut prepared) = (SweepBatch::default(), Vec::new());
+        let mut batch = SweepBatch::default();
+        let mut prepared = Vec::new();
         let is_abandoned = |value: &TransactionValue| {
             value.state == TransactionState::Ongoing && is_restored_producer(context.image, value.producer_id)
         };
@@ -63,7 +64,8 @@ impl TransactionShard {
             if !batch.take(RECORD_BYTES + id.len() + bytes_of(&entry.value)) {
                 break;
             }
-            let (producer, timeout_ms) = (entry.value.producer_id, entry.value.timeout_ms);
+            let producer = entry.value.producer_id;
+            let timeout_ms = entry.value.timeout_ms;
             tracing::info!(transactional_id = &**id, producer, timeout_ms, "transaction timed out, aborting it");
             let aborted = entry.value.fenced(context.now, version);
             prepared.push(PreparedTransaction::new(id, &aborted));
@@ -82,7 +84,8 @@ impl TransactionShard {
     /// Forgets the transactional ids that were not used for `transactional.id.expiration.ms`.
     pub(super) fn forget_unused(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
         let expiration_ms = i64::from(context.config.broker().transactional_id_expiration_ms);
-        let (mut decision, mut batch) = (Decision::nothing(), SweepBatch::default());
+        let mut decision = Decision::nothing();
+        let mut batch = SweepBatch::default();
         let unused = self.ids.iter().filter(|(_, entry)| entry.value.is_expired(context.now, expiration_ms));
         for (id, _) in unused {
             if !batch.take(RECORD_BYTES + id.len()) {

@@ -29,7 +29,8 @@ struct Model {
 
 impl Model {
     fn new(budget_bytes: usize) -> Model {
-        let (stored, schedule) = (DelayCursor::at(0), Schedule::new(DelayCursor::at(0), budget_bytes));
+        let stored = DelayCursor::at(0);
+        let schedule = Schedule::new(DelayCursor::at(0), budget_bytes);
         Model { log: Vec::new(), records: Vec::new(), stored, schedule, now_ms: 1_000_000, delay_ms: 50 }
     }
 
@@ -49,7 +50,8 @@ impl Model {
 
     /// Each batch is followed by an offset without a record, like that of a transaction marker.
     fn produce(&mut self, distances: &[Option<i64>]) {
-        let (base_offset, mut batch) = (self.records.len() as Offset, BatchBuilder::new(self.now_ms));
+        let base_offset = self.records.len() as Offset;
+        let mut batch = BatchBuilder::new(self.now_ms);
         for distance in distances {
             let at_ms = distance.map(|distance| self.now_ms + distance);
             let header = at_ms.map(|it| Header { key: DELIVER_AT.into(), value: Some(it.to_string().into()) });

@@ -64,7 +64,8 @@ fn acl() -> impl Strategy<Value = Acl> {
 fn credential() -> impl Strategy<Value = ScramCredential> {
     let bytes = || vec(any::<u8>(), 0..70);
     (bytes(), bytes(), bytes(), any::<i32>()).prop_map(|(salt, stored_key, server_key, iterations)| {
-        let (stored_key, server_key) = (Secret(stored_key), Secret(server_key));
+        let stored_key = Secret(stored_key);
+        let server_key = Secret(server_key);
         ScramCredential { salt, stored_key, server_key, iterations }
     })
 }

@@ -101,15 +101,20 @@ impl IndexedSpan {
 
     /// Adds the run that follows it.
     pub fn push(&mut self, run: &Run) {
-        (self.to, self.bytes, self.runs) = (run.to, self.bytes + u64::from(run.bytes), self.runs + 1);
+        self.to = run.to;
+        self.bytes = self.bytes + u64::from(run.bytes);
+        self.runs = self.runs + 1;
         self.max_timestamp = self.max_timestamp.max(run.max_timestamp);
         self.note_epoch(run.epoch, run.from);
     }
 
     /// Both spans as one.
     pub fn joined(mut self, next: &IndexedSpan) -> IndexedSpan {
-        (self.to, self.bytes, self.runs) = (next.to, self.bytes + next.bytes, self.runs + next.runs);
-        (self.last_index, self.max_timestamp) = (next.last_index, self.max_timestamp.max(next.max_timestamp));
+        self.to = next.to;
+        self.bytes = self.bytes + next.bytes;
+        self.runs = self.runs + next.runs;
+        self.last_index = next.last_index;
+        self.max_timestamp = self.max_timestamp.max(next.max_timestamp);
         next.epochs.iter().for_each(|(epoch, from)| self.note_epoch(*epoch, *from));
         self
     }

@@ -43,7 +43,8 @@ fn dead(manifest: &TierManifest) -> Vec<u128> {
 
 #[test]
 fn a_pack_dies_with_its_last_run() {
-    let (before, mut manifest) = (three_runs(), three_runs());
+    let before = three_runs();
+    let mut manifest = three_runs();
     check(&mut manifest, &[TierRecord::Start { id: ID, offset: 15 }]).unwrap();
     assert_eq!((dead(&manifest), manifest.dead_bytes()), (vec![], 100));
     assert_eq!(manifest.changed_since(&before), [PARTITION]);

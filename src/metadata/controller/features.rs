@@ -46,7 +46,9 @@ impl ControllerRequest for UpdateFeatures {
     type Answer = Result<(), ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
-        let (image, updates, mut records) = (round.image(), &self.updates, Vec::new());
+        let image = round.image();
+        let updates = &self.updates;
+        let mut records = Vec::new();
         let own = &round.rules().controller.features;
         if updates.iter().any(|update| update.name == ELR_VERSION && update.level > 0) {
             records = one_min_isr(image, round.rules().controller.min_insync_replicas);
@@ -102,7 +104,8 @@ fn check_dependencies(image: &ClusterImage, updates: &[FeatureUpdate], update: &
 /// With eligible leader replicas there is one min.insync.replicas of the cluster, and none of a broker (KIP-966).
 fn one_min_isr(image: &ClusterImage, default: i32) -> Vec<MetadataRecord> {
     let record = |name: &str, value| {
-        let (name, key) = (name.to_owned(), MIN_ISR.to_owned());
+        let name = name.to_owned();
+        let key = MIN_ISR.to_owned();
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
     };
     let has = |name: &str| image.settings.of(ResourceKind::Broker, name).contains_key(MIN_ISR);
@@ -195,7 +198,8 @@ mod tests {
 
     #[test]
     fn a_controller_that_is_no_broker_speaks_for_itself() {
-        let (directory, incarnation) = (KafkaUuid(1), KafkaUuid(2));
+        let directory = KafkaUuid(1);
+        let incarnation = KafkaUuid(2);
         let controller = Some(ActiveController { node: BrokerId(3000), directory, incarnation });
         let image = ClusterImage { controller, ..ClusterImage::default() };
         let own = FeatureRanges::from([(METADATA_VERSION.to_owned(), (7, 33))]);

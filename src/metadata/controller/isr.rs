@@ -64,7 +64,8 @@ impl ControllerRequest for AlterPartitions {
 /// reassignment that leaves the sender out.
 fn alter(round: &mut Round, sender: BrokerId, request: &AlterPartition) -> Altered {
     let mut plan = round.plan(request.topic, request.index)?;
-    let (topic, before) = (plan.topic, plan.before);
+    let topic = plan.topic;
+    let before = plan.before;
     check(round.image(), before, sender, request).inspect_err(|refused| {
         tracing::debug!(
             topic = %topic.name, partition = request.index, %sender, ?refused,

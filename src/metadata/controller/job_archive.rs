@@ -34,7 +34,9 @@ impl ControllerRequest for ArchiveJobs {
             records.push(record);
             records.extend(is_repeated(image, id).then(|| repeated_job(id, false).into()));
         }
-        let (name, key, value) = (NOTE.0.to_owned(), NOTE.1.to_owned(), Some(up_to.to_string()));
+        let name = NOTE.0.to_owned();
+        let key = NOTE.1.to_owned();
+        let value = Some(up_to.to_string());
         records.push(MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }.into());
         round.accept_any(records);
         Ok(())
@@ -43,7 +45,9 @@ impl ControllerRequest for ArchiveJobs {
 
 /// Notes that a job repeats one of a mirror's source, or forgets that.
 pub(super) fn repeated_job(id: u32, is_noted: bool) -> MetadataRecord {
-    let (name, key, value) = (REPEATED.to_owned(), id.to_string(), is_noted.then(String::new));
+    let name = REPEATED.to_owned();
+    let key = id.to_string();
+    let value = is_noted.then(String::new);
     MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
 }
 
@@ -52,7 +56,8 @@ fn is_repeated(image: &ClusterImage, id: u32) -> bool {
 }
 
 fn archived(image: &ClusterImage, state: &JobState, up_to: u32) -> Option<ClusterRecord> {
-    let (job, topic) = (&state.order, image.topics.by_id(state.order.topic));
+    let job = &state.order;
+    let topic = image.topics.by_id(state.order.topic);
     // A mirror's source still has the records unless the job is its own, and so has a tier that was not reached.
     let is_mirror = topic.and_then(|topic| MirroredTopic::of(image, topic)).is_some_and(|it| it.is_closed());
     let is_mirror = is_mirror && !is_repeated(image, job.id) && !is_summary(job);
@@ -76,11 +81,15 @@ mod tests {
 
     #[test]
     fn a_mirror_keeps_only_the_jobs_that_its_source_lacks() {
-        let (topic, kind) = (KafkaUuid(7), JobKind::Erase);
+        let topic = KafkaUuid(7);
+        let kind = JobKind::Erase;
         let note = MirroredTopic::record("t", Some(&MirroredTopic { id: 7, ..MirroredTopic::default() }));
         let mut records = vec![MetadataRecord::Topic { id: topic, name: "t".into() }, note];
         for id in 1..=3 {
-            let (topic_name, hashes, ends, brokers) = ("t".into(), [5].into(), vec![(9, 0)], Vec::new());
+            let topic_name = "t".into();
+            let hashes = [5].into();
+            let ends = vec![(9, 0)];
+            let brokers = Vec::new();
             let job = Job { id, kind, given_ms: 0, salt: id.into(), topic, topic_name, hashes, ends, brokers };
             let changes = [JobChange::Given(Arc::new(job)), JobChange::Completed { id, at_ms: 1 }];
             records.extend(changes.map(MetadataRecord::Order).into_iter().chain([repeated_job(id, id > 1)]));
@@ -94,10 +103,14 @@ mod tests {
 
     #[test]
     fn a_summary_stays_also_while_a_later_job_is_open() {
-        let (topic, kind) = (KafkaUuid(7), JobKind::Erase);
+        let topic = KafkaUuid(7);
+        let kind = JobKind::Erase;
         let mut records = vec![MetadataRecord::Topic { id: topic, name: "t".into() }];
         for id in 1..=3 {
-            let (topic_name, hashes, ends, brokers) = ("t".into(), [5].into(), vec![(9, 0)], Vec::new());
+            let topic_name = "t".into();
+            let hashes = [5].into();
+            let ends = vec![(9, 0)];
+            let brokers = Vec::new();
             let job = Job { id, kind, given_ms: 0, salt: id.into(), topic, topic_name, hashes, ends, brokers };
             records.push(MetadataRecord::Order(JobChange::Given(Arc::new(job))));
             records.extend((id < 3).then_some(MetadataRecord::Order(JobChange::Completed { id, at_ms: 1 })));

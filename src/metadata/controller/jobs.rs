@@ -88,7 +88,8 @@ pub fn has_bucket(image: &ClusterImage) -> bool {
 
 fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, ApiError> {
     let NewJob { action, salt, topic, mut hashes, ends } = job;
-    let (image, topic) = (round.image(), KafkaUuid(topic));
+    let image = round.image();
+    let topic = KafkaUuid(topic);
     let kind = match action {
         JobAction::Erase => JobKind::Erase,
         JobAction::EraseAndRetire => JobKind::EraseAndRetire,
@@ -128,7 +129,8 @@ fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, Api
             "the topic's partition leaders changed during the request; try again",
         ));
     }
-    let (id, brokers) = (next_id(image), image.brokers.iter().map(|broker| broker.id).collect());
+    let id = next_id(image);
+    let brokers = image.brokers.iter().map(|broker| broker.id).collect();
     let job = Job { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
     round.accept(vec![MetadataRecord::Order(JobChange::Given(Arc::new(job)))]);
     Ok(id)
@@ -152,8 +154,8 @@ fn are_current(ends: &[(Offset, LeaderEpoch)], topic: &Topic, image: &ClusterIma
 }
 
 fn report(round: &mut Round, id: u32, node: Option<BrokerId>, mut report: JobReport) -> Result<u32, ApiError> {
-    let (at_ms, unknown) =
-        (report.at_ms, || ApiError::new(ErrorCode::ResourceNotFound, format!("job {id} does not exist")));
+    let at_ms = report.at_ms;
+    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("job {id} does not exist"));
     if round.image().orders.by_id(id).is_none() && id <= archived_up_to(round.image()) {
         return Ok(id);
     }

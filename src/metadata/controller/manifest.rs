@@ -180,7 +180,8 @@ fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, Str
 
 fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<ClusterRecord>, String> {
     let IndexCommit { number, before, mut after, taken, written, dead, spans } = commit;
-    let (indexes, state) = (indexes_of(&image.tier), |id: &PackId| image.tier.pack(*id).map(|pack| pack.state));
+    let indexes = indexes_of(&image.tier);
+    let state = |id: &PackId| image.tier.pack(*id).map(|pack| pack.state);
     let current = indexes.summary(number);
     let is_newest = indexes.summaries().next_back().is_none_or(|(newest, _)| newest <= number);
     if image.tier.owner.other.is_some()
@@ -196,13 +197,16 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
         ));
     }
     let mut records = Vec::from_iter(place.map(|place| {
-        let (job, bytes) = (image.orders.latest(), place.length);
+        let job = image.orders.latest();
+        let bytes = place.length;
         of_tier(Pack { state: PackState::Committed, order: job, topics: 0, bytes, live_bytes: 0 }.record(place.pack))
     }));
-    let (packs, mut removals) = (BTreeSet::from_iter(taken.iter().copied()), current.map_or(0, |it| it.removals));
+    let packs = BTreeSet::from_iter(taken.iter().copied());
+    let mut removals = current.map_or(0, |it| it.removals);
     removals = removals.saturating_sub(before.map_or(0, |it| it.removals));
     for change in spans {
-        let (id, adds) = (change.id, change.added.is_some());
+        let id = change.id;
+        let adds = change.added.is_some();
         match changed_span(image, number, change, &packs)? {
             Some((start, span)) => {
                 records.push(ClusterRecord::TierIndex(IndexRecord::Span { id, start, span: Some(Arc::new(span)) }));

@@ -47,7 +47,8 @@ impl ControllerRequest for EditMirror {
     type Answer = Result<(), ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
-        let (EditMirror(mirror, edit), image) = (self, round.image().clone());
+        let EditMirror(mirror, edit) = self;
+        let image = round.image().clone();
         MirrorDefinition::of(&image, &mirror).ok_or_else(|| invalid(format!("mirror {mirror:?} does not exist")))?;
         let running = |name: &str| {
             let topic = image.topics.by_name(name)?;
@@ -109,7 +110,8 @@ impl ControllerRequest for EditMirror {
 fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec<MetadataRecord>, ApiError> {
     let name = &taken.name;
     let Some(topic) = image.topics.by_name(name).filter(|it| it.id.0 == taken.source_id) else { return Ok(Vec::new()) };
-    let (own, epoch) = (MirroredTopic::of(image, topic), taken.stops.first().map_or(0, |(_, epoch)| *epoch));
+    let own = MirroredTopic::of(image, topic);
+    let epoch = taken.stops.first().map_or(0, |(_, epoch)| *epoch);
     match own {
         Some(own) if own.is_closed() => return Ok(Vec::new()),
         Some(own)
@@ -121,7 +123,8 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             )));
         }
         _ if topic.partitions.len() != taken.stops.len() => {
-            let (here, there) = (topic.partitions.len(), taken.stops.len());
+            let here = topic.partitions.len();
+            let there = taken.stops.len();
             return Err(invalid(format!(
                 "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. To skip the \
                  topic, use --exclude. To copy it from scratch instead, back up and delete this cluster's copy, then \
@@ -130,7 +133,9 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
         }
         _ => {}
     }
-    let (id, source_id, caught_up_ms) = (topic.id.0, taken.id, taken.caught_up_ms);
+    let id = topic.id.0;
+    let source_id = taken.id;
+    let caught_up_ms = taken.caught_up_ms;
     let note = MirroredTopic { mirror: mirror.to_owned(), id, source_id, caught_up_ms, ..MirroredTopic::default() };
     let cuts = (0..).zip(&taken.stops).map(|(index, (offset, _))| (index, (*offset).max(0))).collect();
     let failback = Failback { id, epoch, phase: FailbackPhase::Erasing, cuts };
@@ -141,7 +146,8 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
 fn user_records(stored: Vec<UserCredential>, deleted: Vec<(String, i8)>) -> Result<Vec<MetadataRecord>, ApiError> {
     let stored =
         stored.into_iter().map(|UserCredential { user, mechanism, iterations, salt, stored_key, server_key }| {
-            let (stored_key, server_key) = (Secret(stored_key), Secret(server_key));
+            let stored_key = Secret(stored_key);
+            let server_key = Secret(server_key);
             (user, mechanism, Some(ScramCredential { salt, stored_key, server_key, iterations }))
         });
     let record = |(user, mechanism, credential): (String, i8, Option<ScramCredential>)| {

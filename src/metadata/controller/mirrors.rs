@@ -244,7 +244,9 @@ impl MirrorRound<'_> {
         let Some(topic) = self.round.image().topics.by_name(&source.name).map(|topic| topic.id.0) else { return };
         // The source may still have what was erased here.
         for order in erasures.iter().filter(|order| order.kind.erases() && !order.hashes.is_empty()) {
-            let (salt, hashes, mut ends) = (order.salt, order.hashes.to_vec(), order.ends.clone());
+            let salt = order.salt;
+            let hashes = order.hashes.to_vec();
+            let mut ends = order.ends.clone();
             ends.resize(source.epochs.len(), (0, -1));
             let request = JobRequest::Give(NewJob { action: JobAction::Erase, salt, topic, hashes, ends });
             if let Err(why) = (ChangeJobs { request, now_ms }).decide(self.round) {
@@ -303,11 +305,13 @@ impl MirrorRound<'_> {
         fresh_id: TopicId,
         now_ms: WallMillis,
     ) -> Result<Vec<MetadataRecord>, ApiError> {
-        let (image, mirror) = (self.round.image(), self.name.to_owned());
+        let image = self.round.image();
+        let mirror = self.name.to_owned();
         // A broker that was away may still have a log under the id of a deleted topic.
         let own = KafkaUuid(source.id);
         let is_free = !own.is_zero() && image.topics.by_id(own).is_none() && !image.topics.was_deleted(own);
-        let (id, brokers) = (if is_free { own } else { fresh_id }, brokers_for_copies(image));
+        let id = if is_free { own } else { fresh_id };
+        let brokers = brokers_for_copies(image);
         let topic = NewTopic {
             name: source.name.clone(),
             partitions: i32::try_from(source.epochs.len()).unwrap_or(0),
@@ -340,7 +344,9 @@ impl MirrorRound<'_> {
 
     /// The mirror requests again what does not fit into one round.
     fn raise_epochs(&mut self, epochs: Vec<(String, PartitionIndex, LeaderEpoch)>) {
-        let (image, mut records, mut closed) = (self.round.image(), Vec::new(), BTreeMap::new());
+        let image = self.round.image();
+        let mut records = Vec::new();
+        let mut closed = BTreeMap::new();
         let raise = EpochRaise::of(self.round);
         for (name, index, wanted) in &epochs {
             let is_closed = |topic: &Topic| MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
@@ -385,8 +391,10 @@ impl MirrorRound<'_> {
             let stops =
                 stops.map(|(it, offset)| PartitionStop { offset: *offset, epoch: it.leader_epoch + 1 }).collect();
             self.amend(&topic.name, |note| {
-                (note.state, note.stops) = (MirrorState::Stopped, stops);
-                (note.failures, note.accepted) = (BTreeMap::new(), BTreeMap::new());
+                note.state = MirrorState::Stopped;
+                note.stops = stops;
+                note.failures = BTreeMap::new();
+                note.accepted = BTreeMap::new();
             });
             self.round.accept(next_epochs(topic).collect());
         }
@@ -432,7 +440,8 @@ pub fn brokers_for_copies(image: &ClusterImage) -> usize {
 
 /// Moves the producer ids of this cluster far above one of a source, unless they are there.
 pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
-    let (mut space, next) = (ProducerIdSpace::of(round.image()), round.image().producer_ids);
+    let mut space = ProducerIdSpace::of(round.image());
+    let next = round.image().producer_ids;
     if space.is_clear_of(mirrored) {
         return;
     }

@@ -122,7 +122,8 @@ impl<'a> Plan<'a> {
         }
         self.recovering |= winner.unclean && !sabotage::on(sabotage::UncleanInSilence);
         change.last_known_elr = self.last_known(change.leader);
-        let (topic, index) = (self.topic.id, self.index);
+        let topic = self.topic.id;
+        let index = self.index;
         let change = self.describe(change, elr, brokers);
         (change != PartitionChange::default()).then_some(MetadataRecord::PartitionChange { topic, index, change })
     }
@@ -142,7 +143,8 @@ impl<'a> Plan<'a> {
         if none_left || !in_sync(&self.adding) || (shrinks && !in_sync(&replicas)) {
             return;
         }
-        (self.replicas, self.isr) = (replicas, isr);
+        self.replicas = replicas;
+        self.isr = isr;
         self.adding.clear();
         self.removing.clear();
     }

@@ -105,7 +105,8 @@ fn an_invalid_stored_value_rejects_changes_until_it_is_replaced() {
     for (broker, text) in [("", "nonsense"), ("1", "[]")] {
         assert_eq!(cluster.set(broker, &[(TOPIC_POLICIES, text)]).unwrap_err().code, ErrorCode::InvalidConfig);
     }
-    let (key, value) = (TOPIC_POLICIES.to_owned(), Some("nonsense".to_owned()));
+    let key = TOPIC_POLICIES.to_owned();
+    let value = Some("nonsense".to_owned());
     cluster.0.absorb(&[MetadataRecord::Config { kind: ResourceKind::Broker, name: String::new(), key, value }]);
     assert_violation(cluster.create("new", 1), "invalid JSON");
     assert_violation(cluster.delete("old"), "invalid JSON");
@@ -140,7 +141,8 @@ fn a_mirror_keeps_a_copy_that_it_must_not_replace() {
     let define = MirrorChange::Define { source: MirrorSource::default(), cluster_id: "old".into(), is_new: true };
     let source = SourceTopic { name: "t".into(), id: 501, epochs: vec![0], factor: 1, settings: BTreeMap::new() };
     let failures = [(0, Some(MirrorFailure { cure: MirrorCure::CopyAnew, at: 7, why: String::new() }))].into();
-    let (start, fail) = (MirrorChange::Start(TopicPatterns::default()), MirrorChange::Fail { topic: 501, failures });
+    let start = MirrorChange::Start(TopicPatterns::default());
+    let fail = MirrorChange::Fail { topic: 501, failures };
     for change in [define, start, MirrorChange::Adopt(vec![source]), fail] {
         cluster.mirror(change).unwrap();
     }

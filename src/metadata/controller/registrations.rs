@@ -69,7 +69,8 @@ impl ControllerRequest for RegisterBroker {
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let RegisterBroker { registration, cluster_id, own, sessions, now } = self;
-        let (image, rules) = (round.image(), round.rules());
+        let image = round.image();
+        let rules = round.rules();
         let expected = image.cluster_id.to_string();
         if let Some(actual) = cluster_id.filter(|actual| *actual != expected) {
             let message = format!("Expected cluster ID {expected}, but got cluster ID {actual}");
@@ -165,8 +166,10 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
             } else {
                 elections::remove_after_unclean_shutdown(round, id);
             }
-            let (epoch, cordoned_dirs) = (round.image().index.next_offset, Vec::new());
-            let (fenced, shutting_down) = (true, None);
+            let epoch = round.image().index.next_offset;
+            let cordoned_dirs = Vec::new();
+            let fenced = true;
+            let shutting_down = None;
             Broker { id, epoch, incarnation, rack, fenced, shutting_down, endpoints, features, log_dirs, cordoned_dirs }
         }
     };

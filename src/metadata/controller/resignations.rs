@@ -43,7 +43,8 @@ impl ControllerRequest for Resign {
 
 fn resign(round: &mut Round, broker: BrokerId, id: TopicIdPartition, how: Resignation) -> bool {
     let Ok(mut plan) = round.plan(id.topic, id.partition) else { return false };
-    let (before, brokers) = (plan.before, &round.image().brokers);
+    let before = plan.before;
+    let brokers = &round.image().brokers;
     if how == Resignation::FromIsr && !before.isr.contains(&broker) {
         return true;
     }
@@ -80,9 +81,11 @@ mod tests {
     /// and the leader, its epoch, the ISR and the ELR. Broker 3 is fenced.
     fn after(isr: &[i32], how: Resignation) -> String {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let (leader, none) = (Some(BrokerId(isr[0])), PartitionRegistration::default());
+        let leader = Some(BrokerId(isr[0]));
+        let none = PartitionRegistration::default();
         let registration = PartitionRegistration { replicas: ids(&[1, 2, 3]), isr: ids(isr), leader, ..none };
-        let (key, value) = ("min.insync.replicas".into(), Some("2".into()));
+        let key = "min.insync.replicas".into();
+        let value = Some("2".into());
         let image = ClusterImage::default().replay(&[
             MetadataRecord::FeatureLevel { name: "eligible.leader.replicas.version".into(), level: 1 },
             MetadataRecord::RegisterBroker(Broker::plain(1)),

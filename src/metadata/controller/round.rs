@@ -196,7 +196,9 @@ impl Round {
         validate: bool,
         mut decide: impl FnMut(&mut Round, T) -> Result<R, ApiError>,
     ) -> Vec<Result<R, ApiError>> {
-        let (image, records, count) = (self.image.clone(), self.record_count(), items.len());
+        let image = self.image.clone();
+        let records = self.record_count();
+        let count = items.len();
         let mut outcomes = Vec::with_capacity(count);
         let mut excessive = false;
         for item in items {
@@ -223,7 +225,8 @@ fn replayed(image: ClusterImage, records: &[ClusterRecord]) -> ClusterImage {
 }
 
 fn merged(base: Vec<MetadataRecord>, later: Vec<(usize, ClusterRecord)>) -> Vec<ClusterRecord> {
-    let (mut all, mut base) = (Vec::new(), base.into_iter().map(ClusterRecord::Base));
+    let mut all = Vec::new();
+    let mut base = base.into_iter().map(ClusterRecord::Base);
     for (position, record) in later {
         all.extend(base.by_ref().take(position - all.len()));
         all.push(record);

@@ -97,7 +97,8 @@ impl Controller {
     /// Runs rounds until this controller is no longer active (`Ok`) or can never be again (`Err`).
     async fn serve(&mut self, epoch: i32) -> Result<(), String> {
         let quorum = self.claimant.quorum.clone();
-        let (mut ended, mut deposed) = (pin!(quorum.ended()), pin!(quorum.wait_until_deposed()));
+        let mut ended = pin!(quorum.ended());
+        let mut deposed = pin!(quorum.wait_until_deposed());
         let mut image = quorum.image();
         loop {
             let first = tokio::select! {

@@ -42,7 +42,10 @@ pub struct Heartbeat {
 impl Heartbeat {
     /// A heartbeat that asks for nothing.
     pub fn of(id: BrokerId, epoch: i64, metadata_offset: Offset) -> Heartbeat {
-        let (want_fence, want_shut_down, offline_dirs, cordoned_dirs) = (false, false, Vec::new(), None);
+        let want_fence = false;
+        let want_shut_down = false;
+        let offline_dirs = Vec::new();
+        let cordoned_dirs = None;
         Heartbeat { id, epoch, metadata_offset, want_fence, want_shut_down, offline_dirs, cordoned_dirs }
     }
 }
@@ -218,7 +221,9 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(9);
 
     fn claim(epoch: i32) -> MetadataRecord {
-        let (node, directory, incarnation) = (BrokerId(1), KafkaUuid(10), KafkaUuid(20));
+        let node = BrokerId(1);
+        let directory = KafkaUuid(10);
+        let incarnation = KafkaUuid(20);
         MetadataRecord::ControllerClaim { epoch, node, directory, incarnation }
     }
 
@@ -237,7 +242,9 @@ mod tests {
 
     #[test]
     fn sessions_expire_after_the_last_heartbeat_or_the_claim() {
-        let (sessions, image, start) = (Sessions::default(), image(&[1, 2]), Env::real().now());
+        let sessions = Sessions::default();
+        let image = image(&[1, 2]);
+        let start = Env::real().now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         assert_eq!(expired(&sessions, &image, at(0)), None);
         note(&sessions, &image, (1, 0, 5), at(4));
@@ -253,7 +260,8 @@ mod tests {
 
     #[test]
     fn a_fenced_broker_has_a_session_from_its_first_heartbeat_on() {
-        let (sessions, now) = (Sessions::default(), Env::real().now());
+        let sessions = Sessions::default();
+        let now = Env::real().now();
         let fenced = BrokerChange { fenced: Some(true), ..BrokerChange::of(BrokerId(1), 0) };
         let image = image(&[1]).replay(&[MetadataRecord::BrokerChange(fenced)]);
         let broker = image.brokers.by_id(BrokerId(1)).unwrap();
@@ -264,7 +272,9 @@ mod tests {
 
     #[test]
     fn applied_by_all_is_what_the_slowest_broker_has_applied() {
-        let (sessions, image, now) = (Sessions::default(), image(&[1, 2]), Env::real().now());
+        let sessions = Sessions::default();
+        let image = image(&[1, 2]);
+        let now = Env::real().now();
         note(&sessions, &image, (1, 0, 8), now);
         assert_eq!(sessions.applied_by_all(&image), -1, "no heartbeat of broker 2");
         note(&sessions, &image, (2, 0, 5), now);
@@ -273,7 +283,9 @@ mod tests {
 
     #[test]
     fn a_closed_connection_or_late_heartbeat_makes_a_suspect_and_a_probe_ends_its_session() {
-        let (sessions, image, start) = (Sessions::default(), image(&[1, 2]), Env::real().now());
+        let sessions = Sessions::default();
+        let image = image(&[1, 2]);
+        let start = Env::real().now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let late = Duration::from_secs(3);
         assert_eq!(sessions.suspects(&image, late, at(0)), [(BrokerId(1), 0), (BrokerId(2), 0)], "no heartbeat yet");

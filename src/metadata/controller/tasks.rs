@@ -49,7 +49,8 @@ impl ControllerTasks {
         cluster_id: Option<String>,
         own: bool,
     ) -> Result<i64, ApiError> {
-        let (sessions, now) = (self.sessions.clone(), self.env().now());
+        let sessions = self.sessions.clone();
+        let now = self.env().now();
         self.requests.request(RegisterBroker { registration, cluster_id, own, sessions, now }).await?
     }
 
@@ -73,7 +74,9 @@ impl ControllerTasks {
     /// where topics allow it, and removes expired delegation tokens. Runs for ever.
     pub async fn run_periodic_tasks(self) {
         let pause = self.settings.session_timeout / CHECKS_PER_SESSION;
-        let (mut balanced, mut elected, mut swept) = (self.env().now(), self.env().now(), self.env().now());
+        let mut balanced = self.env().now();
+        let mut elected = self.env().now();
+        let mut swept = self.env().now();
         loop {
             self.env().sleep(pause).await;
             if !self.requests.is_active() {

@@ -98,7 +98,8 @@ impl ControllerRequest for ChangeTier {
     type Answer = Result<Vec<bool>, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
-        let (image, now_ms) = (round.image(), self.now_ms);
+        let image = round.image();
+        let now_ms = self.now_ms;
         let state_of = |pack| image.tier.pack(pack).map(|pack| pack.state);
         let records: Vec<TierRecord> = match self.change {
             TierChange::Begin { pack, order: job, keys } => begin(image, pack, job, keys)?,
@@ -232,7 +233,8 @@ fn is_current(image: &ClusterImage, id: TopicIdPartition, pack: PackId, run: &Ru
 
 fn upload(image: &ClusterImage, pack: PackId, upload: Upload, now_ms: WallMillis) -> Option<Vec<TierRecord>> {
     let Upload { id, leader_epoch, runs, opens, completes } = upload;
-    let (start, log) = (runs.first()?.from, image.tier.log(id));
+    let start = runs.first()?.from;
+    let log = image.tier.log(id);
     let follows = log.map_or(opens, |log| log.end == start || sabotage::on(sabotage::TierRunOverlaps));
     let is_sound = runs.iter().all(|run| is_current(image, id.1, pack, run))
         && runs.windows(2).all(|pair| pair[0].to == pair[1].from);

@@ -67,7 +67,8 @@ impl ControllerRequest for ChangeDelegationToken {
             return Err(ErrorCode::UnsupportedVersion.into());
         }
         let mut token = round.image().delegation_tokens.get(&id).ok_or(ErrorCode::DelegationTokenNotFound)?.clone();
-        let (has_expired, may) = (token.has_expired(now_ms), token.may_be_renewed_by(&requester));
+        let has_expired = token.has_expired(now_ms);
+        let may = token.may_be_renewed_by(&requester);
         let expiry_ms = round.rules().controller.tokens.expiry_ms;
         let lifetime_ms = match change {
             TokenChange::Renew(_) if has_expired => return Err(ErrorCode::DelegationTokenExpired.into()),

@@ -113,7 +113,8 @@ pub fn create(
     id: TopicId,
     seed: u64,
 ) -> Result<(Vec<MetadataRecord>, CreatedTopic), ApiError> {
-    let (image, rules) = (round.image(), round.rules());
+    let image = round.image();
+    let rules = round.rules();
     check_new_name(image, &topic.name)?;
     let mut configs = checked_configs(image, topic, rules)?;
     topic_encryption::inherit(round, &topic.name, &mut configs);
@@ -142,7 +143,8 @@ pub fn create(
     for (index, replicas) in replicas.into_iter().enumerate() {
         records.push(new_partition(image, id, index as PartitionIndex, replicas, assigned)?);
     }
-    let (partitions, replication_factor) = (created.partitions as usize, created.replication_factor as usize);
+    let partitions = created.partitions as usize;
+    let replication_factor = created.replication_factor as usize;
     check_delay_settings(image, (&topic.name, partitions), &Default::default(), &configs)?;
     let outline = TopicOutline { partitions, replication_factor, settings: configs };
     policy_checks::check_creation(round, &topic.name, outline)?;

@@ -247,7 +247,8 @@ pub fn encode_history(row: &HistoryRow) -> Vec<u8> {
 
 pub fn decode_history(bytes: &[u8]) -> Result<HistoryRow, MalformedMetadata> {
     let mut fields = versioned(bytes)?;
-    let (history, is_founded) = (fields.optional(history)?, fields.bool()?);
+    let history = fields.optional(history)?;
+    let is_founded = fields.bool()?;
     let exclusion = fields.optional(FieldReader::string)?;
     ended(&fields)?;
     Ok(HistoryRow { history, is_founded, exclusion })

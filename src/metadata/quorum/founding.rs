@@ -214,7 +214,8 @@ impl RaftNode {
 
     /// Tells the other controllers this node's provenance, so that a conflict shows before any election.
     pub(super) fn greet(&self, seeds: &[Address]) {
-        let (mut others, own) = (self.sender.roster.addresses(), self.sender.roster.address(&self.sender.me));
+        let mut others = self.sender.roster.addresses();
+        let own = self.sender.roster.address(&self.sender.me);
         others.extend(seeds.iter().cloned());
         for address in others.into_iter().filter(|address| Some(address) != own.as_ref()) {
             let sender = self.sender.clone();
@@ -255,10 +256,12 @@ impl RaftNode {
         advice: &str,
         deadline: Option<Instant>,
     ) -> bool {
-        let (mut waiting, mut has_said) = (others.clone(), false);
+        let mut waiting = others.clone();
+        let mut has_said = false;
         loop {
             for (node, address) in waiting.clone() {
-                let (other, peer) = (VoterId::new(node, KafkaUuid::ZERO), self.sender.peer(address));
+                let other = VoterId::new(node, KafkaUuid::ZERO);
+                let peer = self.sender.peer(address);
                 match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(

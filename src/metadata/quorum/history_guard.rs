@@ -129,7 +129,8 @@ impl HistoryGuard {
         let _writing = self.writing.lock().await;
         let mut row = self.row.lock().clone();
         change(&mut row);
-        let (store, value) = (self.store.clone(), format::encode_history(&row));
+        let store = self.store.clone();
+        let value = format::encode_history(&row);
         let write = move || store.put_many(vec![(format::HISTORY_KEY.to_vec(), Some(value))], true);
         self.env.priority_blocking(write).await?;
         *self.row.lock() = row;
@@ -190,7 +191,9 @@ impl HistoryGuard {
                  metadata, stop all other controllers, and run `ottla recover` on the chosen one. To discard this \
                  node's metadata, {REJOIN}"
             );
-            let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
+            let env = self.env.clone();
+            let lost = self.lost_voters.clone();
+            let end_reason = self.end_reason.clone();
             self.env.spawn(async move {
                 env.sleep(LAST_ANSWERS).await;
                 // It may have been a copy that spoke in the name of a voter.

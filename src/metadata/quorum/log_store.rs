@@ -83,7 +83,8 @@ impl RaftLogReader<QuorumTypes> for LogStore {
 
     /// What goes into one message: bounded by bytes, because a round may have thousands of records.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        let (log, mut bytes) = (self.log.lock(), 0);
+        let log = self.log.lock();
+        let mut bytes = 0;
         let fits = |(_, entry): &(&u64, &LogEntry)| {
             let had = bytes;
             bytes += entry_bytes(entry);

@@ -243,11 +243,13 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
         kind::SNAPSHOT => {
             let vote = vote(&mut fields)?;
             let meta = format::snapshot_meta(&mut fields, format::voter_and_member)?;
-            let (total_bytes, at) = (fields.u64()?, fields.u64()?);
+            let total_bytes = fields.u64()?;
+            let at = fields.u64()?;
             PeerRequest::Snapshot(SnapshotPart { vote, meta, total_bytes, at, bytes: body.slice_ref(fields.rest()) })
         }
         kind::TRANSFER => {
-            let (vote, to) = (vote(&mut fields)?, format::voter(&mut fields)?);
+            let vote = vote(&mut fields)?;
+            let to = format::voter(&mut fields)?;
             PeerRequest::Transfer(TransferLeaderRequest::new(vote, to, fields.optional(format::log_id)?))
         }
         kind::PULL => PeerRequest::Pull(pull(&mut fields)?),
@@ -377,7 +379,8 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
             _ => return Err(MalformedMetadata("unknown append result")),
         }),
         kind::VOTE => {
-            let (vote, vote_granted) = (vote(&mut fields)?, fields.bool()?);
+            let vote = vote(&mut fields)?;
+            let vote_granted = fields.bool()?;
             PeerResponse::Vote(VoteResponse { vote, vote_granted, last_log_id: fields.optional(format::log_id)? })
         }
         kind::SNAPSHOT => PeerResponse::Snapshot(vote(&mut fields)?),
@@ -429,7 +432,8 @@ fn put_provenance(out: &mut FieldWriter, provenance: &Provenance) {
 }
 
 fn provenance(fields: &mut FieldReader<'_>) -> Result<Provenance, MalformedMetadata> {
-    let (node, history) = (fields.i32()?, fields.optional(format::history)?);
+    let node = fields.i32()?;
+    let history = fields.optional(format::history)?;
     Ok(Provenance { node, history, has_log: fields.bool()?, is_founded: fields.bool()? })
 }
 

@@ -32,8 +32,10 @@ impl Observer {
         cluster_id: KafkaUuid,
         settings: &QuorumSettings,
     ) -> Result<Observer, StartError> {
-        let (env, seeds) = (connector.env().clone(), settings.seeds());
-        let (published, roster) = (Published::new(ClusterImage::default(), 0, 0), Arc::new(Roster::outside_quorum()));
+        let env = connector.env().clone();
+        let seeds = settings.seeds();
+        let published = Published::new(ClusterImage::default(), 0, 0);
+        let roster = Arc::new(Roster::outside_quorum());
         let parts = GuardParts {
             node: BrokerId(me.node),
             store,

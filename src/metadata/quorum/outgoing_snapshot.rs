@@ -41,7 +41,8 @@ impl OutgoingSnapshot {
         (image, next_entry): (Arc<ClusterImage>, u64),
         behind: ImageIndex,
     ) -> (u64, PullPayload) {
-        let (this, timer) = (self.clone(), env.clone());
+        let this = self.clone();
+        let timer = env.clone();
         let encode = move || {
             let _one_at_a_time = this.encoding.lock();
             let kept = this.kept.lock().clone().filter(|kept| kept.index.next_offset > behind.next_offset);

@@ -53,7 +53,8 @@ pub enum Exclusion {
 impl Meeting<'_> {
     /// Whether this one meeting excludes this node for good.
     pub fn exclusion(&self) -> Option<Exclusion> {
-        let (own, theirs) = (self.own, self.other.history.as_ref()?);
+        let own = self.own;
+        let theirs = self.other.history.as_ref()?;
         if theirs.is_recovered_from(own) {
             return self.has_answered.then_some(Exclusion::Superseded);
         }
@@ -95,7 +96,9 @@ mod tests {
 
     #[test]
     fn only_a_node_without_a_log_follows_a_recovery() {
-        let (old, recovered, foreign) = (history(1, false, &[]), history(1, false, &[7]), history(2, false, &[]));
+        let old = history(1, false, &[]);
+        let recovered = history(1, false, &[7]);
+        let foreign = history(2, false, &[]);
         let observer = |history| Provenance { has_log: false, ..voter(history) };
         let conflict = |one: &Provenance, other: &Provenance| {
             assert_eq!(one.conflicts_with(other), other.conflicts_with(one));
@@ -111,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_recovered_copy_ends_no_quorum_by_calling_it() {
-        let (old, recovered) = (history(1, false, &[]), history(1, false, &[7]));
+        let old = history(1, false, &[]);
+        let recovered = history(1, false, &[7]);
         let copy = voter(&recovered);
         assert_eq!(meeting(&old, &copy).exclusion(), Some(Exclusion::Superseded));
         let called = Meeting { has_answered: false, ..meeting(&old, &copy) };
@@ -123,8 +127,9 @@ mod tests {
 
     #[test]
     fn of_two_recovered_nodes_the_one_that_asks_gives_way() {
-        let (own, rival, old) =
-            (history(1, false, &[7]), voter(&history(1, false, &[8])), voter(&history(1, false, &[])));
+        let own = history(1, false, &[7]);
+        let rival = voter(&history(1, false, &[8]));
+        let old = voter(&history(1, false, &[]));
         let only_voter = |other| Meeting { voters: [1].into(), ..meeting(&own, other) };
         assert!(only_voter(&rival).costs_a_voter());
         assert!(!Meeting { has_answered: false, ..only_voter(&rival) }.costs_a_voter());
@@ -133,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_founding_yields_only_to_an_absent_voter_with_an_older_log() {
-        let (older, partial) = (voter(&history(1, false, &[])), history(2, true, &[]));
+        let older = voter(&history(1, false, &[]));
+        let partial = history(2, true, &[]);
         assert_eq!(meeting(&partial, &older).exclusion(), Some(Exclusion::FoundedInError));
         assert_eq!(Meeting { has_taken_part: true, ..meeting(&partial, &older) }.exclusion(), None);
         assert_eq!(meeting(&partial, &Provenance { has_log: false, ..older.clone() }).exclusion(), None);

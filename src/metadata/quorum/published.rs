@@ -120,7 +120,8 @@ impl Published {
         if kept.rounds[first].0 != index {
             return None;
         }
-        let (mut rounds, mut bytes) = (Vec::new(), 0);
+        let mut rounds = Vec::new();
+        let mut bytes = 0;
         for (_, round) in kept.rounds.range(first..) {
             if bytes > HANDED_OUT_BYTES {
                 return Some((rounds, false));

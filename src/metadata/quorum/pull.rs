@@ -110,7 +110,8 @@ impl Puller {
         let mut knows_pieces = true;
         while wanted() {
             let published = &self.sender.published;
-            let (index, next_entry) = (published.image().index, published.next_entry());
+            let index = published.image().index;
+            let next_entry = published.next_entry();
             let pull = PullRequest { index, next_entry, wait_ms: WAIT_MS };
             let request = if knows_pieces { PeerRequest::PullInPieces(pull) } else { PeerRequest::Pull(pull) };
             let timeout = Duration::from_millis(u64::from(WAIT_MS)) + TIMEOUT;
@@ -212,17 +213,22 @@ mod tests {
     fn puller_at(index: ImageIndex) -> Puller {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("kafka"));
         let published = Published::new(ClusterImage { index, ..ClusterImage::default() }, 0, 0);
-        let (node, store, roster) = (BrokerId(1), MemoryStore::new(), Arc::new(Roster::outside_quorum()));
+        let node = BrokerId(1);
+        let store = MemoryStore::new();
+        let roster = Arc::new(Roster::outside_quorum());
         let parts = GuardParts { node, store, published: published.clone(), roster: roster.clone(), seeds: 0 };
-        let (guard, connector) = (HistoryGuard::open(&env, parts).unwrap(), Connector::new(&env, &Default::default()));
-        let (me, cluster_id) = (VoterId::new(node, KafkaUuid(1)), KafkaUuid::ZERO);
+        let guard = HistoryGuard::open(&env, parts).unwrap();
+        let connector = Connector::new(&env, &Default::default());
+        let me = VoterId::new(node, KafkaUuid(1));
+        let cluster_id = KafkaUuid::ZERO;
         let sender = Sender { env, connector, me, cluster_id, published, roster, guard, founding: Arc::default() };
         Puller::new(sender, Vec::new(), LeaderHint::default())
     }
 
     #[tokio::test]
     async fn an_answer_that_raft_has_overtaken_is_no_failure() {
-        let (asked, applied) = (ImageIndex::default(), ImageIndex { controller_epoch: 1, next_offset: 5 });
+        let asked = ImageIndex::default();
+        let applied = ImageIndex { controller_epoch: 1, next_offset: 5 };
         let response = || {
             let payload = PullPayload::Rounds(vec![Proposal { stamp: asked, wall_ms: 0, records: vec![] }.encode()]);
             PullResponse { leader: None, voters: BTreeMap::new(), next_entry: 2, payload }

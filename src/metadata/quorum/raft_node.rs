@@ -199,7 +199,8 @@ impl RaftNode {
 
     /// Proposes records that were decided from the image with the index `stamp`, and waits for the outcome.
     pub async fn propose(&self, stamp: ImageIndex, records: Vec<ClusterRecord>) -> Proposed {
-        let (began, unclean) = (self.env.now(), unclean_elections(&records));
+        let began = self.env.now();
+        let unclean = unclean_elections(&records);
         let round = Proposal { stamp, wall_ms: self.env.wall_ms(), records }.encode();
         let written = tokio::select! {
             biased;

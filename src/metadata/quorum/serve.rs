@@ -109,7 +109,8 @@ impl RaftNode {
     }
 
     async fn take_snapshot(&self, from: VoterId, part: SnapshotPart) -> Result<Vote, String> {
-        let (sent_by, ours) = (part.vote, self.raft.metrics().borrow_watched().vote);
+        let sent_by = part.vote;
+        let ours = self.raft.metrics().borrow_watched().vote;
         if ours > sent_by {
             return Ok(ours);
         }

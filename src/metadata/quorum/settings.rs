@@ -178,7 +178,8 @@ impl QuorumSettings {
                 let why = format!("node.id={node}: this controller is not in controller.quorum.voters");
                 return Err(StartError::Identity(why));
             }
-            let (formatted, unconfirmed) = (formatted || self.formatted, self.unconfirmed);
+            let formatted = formatted || self.formatted;
+            let unconfirmed = self.unconfirmed;
             return Ok(InitialVoters::Static { voters: self.voters.clone(), formatted, unconfirmed });
         }
         Ok(match first {

@@ -173,7 +173,8 @@ impl RaftNode {
         is_vouched_for: bool,
         unconfirmed: Option<KafkaUuid>,
     ) {
-        let (quorum, members) = (self.clone(), static_members(&voters));
+        let quorum = self.clone();
+        let members = static_members(&voters);
         voters.remove(&BrokerId(self.sender.me.node));
         self.env.spawn(async move {
             if let Some(directory) = unconfirmed {
@@ -197,7 +198,8 @@ impl RaftNode {
             return if self.may_found_alone(&others).await { self.begin_alone(member.clone()).await } else { Ok(()) };
         }
         let others = first.iter().filter(|(id, _)| **id != me).filter_map(|(_, member)| member.endpoints.first());
-        let (quorum, others) = (self.clone(), others.map(|endpoint| endpoint.address.clone()).collect());
+        let quorum = self.clone();
+        let others = others.map(|endpoint| endpoint.address.clone()).collect();
         self.env.spawn(async move { quorum.found_or_join(first, others).await });
         Ok(())
     }
@@ -226,7 +228,8 @@ impl RaftNode {
 
     /// Refuses a store whose voters are not those of the settings.
     fn check_voters(&self, initial_voters: &InitialVoters) -> Result<(), StartError> {
-        let (me, image) = (self.sender.me, self.image());
+        let me = self.sender.me;
+        let image = self.image();
         let voters: BTreeSet<VoterId> = self.raft.voter_ids().collect();
         let named = |voters: &BTreeSet<VoterId>| voters.iter().map(VoterId::to_string).collect::<Vec<_>>().join(", ");
         let is_recovered = History::of(&image).is_some_and(|history| !history.recoveries.is_empty());
@@ -282,9 +285,11 @@ impl Opening {
         let roster = Arc::new(Roster::open(fixed, &*store, writer.clone())?);
         let log = LogStore::open(&*store, writer.clone())?;
         let machine = StateMachine::open(&env, store.clone(), writer, roster.clone())?;
-        let (node, published) = (BrokerId(me.node), machine.published());
+        let node = BrokerId(me.node);
+        let published = machine.published();
         let parts = GuardParts { node, store, published: published.clone(), roster: roster.clone(), seeds };
-        let (guard, founding) = (HistoryGuard::open(&env, parts)?, Arc::default());
+        let guard = HistoryGuard::open(&env, parts)?;
+        let founding = Arc::default();
         Ok((log, machine, Sender { env, connector, me, cluster_id, published, roster, guard, founding }))
     }
 }

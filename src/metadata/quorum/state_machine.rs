@@ -186,7 +186,8 @@ impl RaftSnapshotBuilder<QuorumTypes> for Builder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
-        let (image, meta) = (self.image.clone(), self.meta.clone());
+        let image = self.image.clone();
+        let meta = self.meta.clone();
         let (snapshot, value) = self.env.priority_blocking(move || encode(&image, &meta)).await;
         store_snapshot(&self.writer, &self.meta, value).await?;
         self.published.snapshot_bytes.store(snapshot.len() as u64, Ordering::Relaxed);

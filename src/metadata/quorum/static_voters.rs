@@ -37,7 +37,8 @@ async fn next_change(quorum: &RaftNode, id: VoterId, address: &Address) -> Optio
     if !quorum.leads() {
         return None;
     }
-    let (image, voters) = (quorum.image(), quorum.voters());
+    let image = quorum.image();
+    let voters = quorum.voters();
     if image.features.level(KRAFT_VERSION) > 0 {
         let endpoints = vec![MemberEndpoint { listener: quorum.listener.to_string(), address: address.clone() }];
         return voters.get(&id)?.endpoints.is_empty().then_some(VoterChange::Update(Member { endpoints }));

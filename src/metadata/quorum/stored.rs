@@ -143,7 +143,8 @@ impl StoredMetadata {
         self.image = self.snapshot_image.clone();
         let mut previous: Option<u64> = None;
         for entry in entries {
-            let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+            let index = entry.log_id.index;
+            let term = entry.log_id.leader_id.term;
             if let Some(previous) = previous.filter(|previous| previous.checked_add(1) != Some(index)) {
                 self.wrong.push(format!("entry {index} does not follow entry {previous}"));
             }

@@ -18,7 +18,8 @@ use ottla_image::ImageIndex;
 
 /// Watches the leader for ever.
 pub(super) async fn watch(quorum: RaftNode) {
-    let (env, heartbeat_ms) = (&quorum.env, quorum.timing.heartbeat_ms);
+    let env = &quorum.env;
+    let heartbeat_ms = quorum.timing.heartbeat_ms;
     // The library sends a heartbeat with every tick, and ticks after one and a half intervals.
     let silence = Duration::from_millis(2 * heartbeat_ms);
     loop {

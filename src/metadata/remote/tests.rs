@@ -50,7 +50,8 @@ fn an_answer_is_a_partition_or_an_error() {
 #[test]
 fn replicas_of_a_directory_and_topic_go_together() {
     let put = |directory, topic, index| DirectoryAssignment { topic, index, directory };
-    let (here, there) = (KafkaUuid(1001), KafkaUuid(1002));
+    let here = KafkaUuid(1001);
+    let there = KafkaUuid(1002);
     let sent = by_directory(&[put(there, ONE, 1), put(here, ONE, 0), put(there, OTHER, 2), put(there, ONE, 3)]);
     let found: Vec<_> = sent
         .iter()

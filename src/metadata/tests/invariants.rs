@@ -83,7 +83,8 @@ fn check(event: &str, before: &ClusterImage, records: &[MetadataRecord]) {
         {
             let of = |image: &ClusterImage| image.topics.by_id(*topic).and_then(|t| t.partition(*index).cloned());
             let rules = Rules::plain().elections(before, before.topics.by_id(*topic).unwrap());
-            let (was, is) = (of(&image).unwrap(), of(&next).unwrap());
+            let was = of(&image).unwrap();
+            let is = of(&next).unwrap();
             check_change(rules, &was, &is);
             // By the topic, by the request, or because only the last leader is left.
             let allowed = rules.unclean || event.contains("unclean") || rules.elr;
@@ -157,7 +158,8 @@ fn try_events(elr: bool, events: &[impl AsRef<str>]) {
         runner.request("features metadata.version=30 eligible.leader.replicas.version=1");
     }
     for event in events.iter().map(AsRef::as_ref) {
-        let (before, seen) = (runner.image.clone(), runner.records.len());
+        let before = runner.image.clone();
+        let seen = runner.records.len();
         runner.transcript.push_str(&format!("> {event}\n"));
         runner.request(event);
         let checked = std::panic::catch_unwind(|| check(event, &before, &runner.records[seen..]));

@@ -42,7 +42,9 @@ pub(super) struct Runner {
 
 impl Default for Runner {
     fn default() -> Runner {
-        let (image, sessions, now) = (ClusterImage::default(), Sessions::default(), Env::real().now());
+        let image = ClusterImage::default();
+        let sessions = Sessions::default();
+        let now = Env::real().now();
         Runner { image, sessions, now, records: Vec::new(), topics: 0, transcript: String::new() }
     }
 }
@@ -133,7 +135,8 @@ impl Runner {
                 self.decide(UpdateFeatures { updates, validate }, |answer| said(&answer));
             }
             "join" => {
-                let (registration, clean) = (self.registration(&words), false);
+                let registration = self.registration(&words);
+                let clean = false;
                 self.decide(JoinCluster { registration, clean }, |answer| said(&answer));
             }
             "unregister" => {
@@ -161,7 +164,9 @@ impl Runner {
                 self.decide(ReassignPartitions { reassignments: vec![reassignment], factor_may_change }, said_all);
             }
             "register" => {
-                let (registration, sessions, now) = (self.registration(&words), self.sessions.clone(), self.now);
+                let registration = self.registration(&words);
+                let sessions = self.sessions.clone();
+                let now = self.now;
                 let cluster_id = words.value("cluster").map(str::to_owned);
                 let own = words.has("own");
                 let request = RegisterBroker { registration, cluster_id, own, sessions, now };
@@ -177,7 +182,8 @@ impl Runner {
                 self.now += Duration::from_secs(rest.parse().unwrap());
             }
             "fence" => {
-                let (sessions, now) = (self.sessions.clone(), self.now);
+                let sessions = self.sessions.clone();
+                let now = self.now;
                 self.decide(FenceExpired { sessions, now }, |fenced| {
                     fenced.map_or("none".into(), |id| format!("fenced {id}"))
                 });
@@ -244,7 +250,9 @@ impl ControllerRequest for Claim {
 
     fn decide(self, round: &mut Round) {
         let epoch = round.image().index.controller_epoch + 1;
-        let (node, directory, incarnation) = (BrokerId(1), KafkaUuid(10), KafkaUuid(20));
+        let node = BrokerId(1);
+        let directory = KafkaUuid(10);
+        let incarnation = KafkaUuid(20);
         round.accept(vec![MetadataRecord::ControllerClaim { epoch, node, directory, incarnation }]);
     }
 }
@@ -348,14 +356,17 @@ fn described(record: &MetadataRecord) -> String {
             let dirs = |what: &str, ids: &Option<Vec<KafkaUuid>>| {
                 ids.as_ref().map_or(String::new(), |ids| format!(" {what}={}", directory_numbers(ids)))
             };
-            let (dirs, cordoned) = (dirs("dirs", log_dirs), dirs("cordoned", cordoned_dirs));
+            let cordoned = dirs("cordoned", cordoned_dirs);
+            let dirs = dirs("dirs", log_dirs);
             format!("BrokerChange {id} epoch={epoch}{fenced}{leaving}{dirs}{cordoned}")
         }
         MetadataRecord::Topic { id, name } => format!("Topic {name} id={}", { id.0 }),
         MetadataRecord::RemoveTopic { id } => format!("RemoveTopic id={}", { id.0 }),
         MetadataRecord::Partition { topic, index, registration } => {
             let PartitionRegistration { replicas, isr, leader, leader_epoch, .. } = registration;
-            let (replicas, isr, leader) = (list(replicas), list(isr), list(leader.as_slice()));
+            let replicas = list(replicas);
+            let isr = list(isr);
+            let leader = list(leader.as_slice());
             format!("Partition {}-{index} replicas={replicas} isr={isr} leader={leader}@{leader_epoch}", { topic.0 })
         }
         MetadataRecord::PartitionChange { topic, index, change } => {
@@ -364,7 +375,8 @@ fn described(record: &MetadataRecord) -> String {
             let replicas = |what: &str, ids: &Option<Vec<BrokerId>>| {
                 ids.as_ref().map_or(String::new(), |ids| format!(" {what}={}", list(ids)))
             };
-            let (elr, last) = (replicas("elr", &change.elr), replicas("last", &change.last_known_elr));
+            let elr = replicas("elr", &change.elr);
+            let last = replicas("last", &change.last_known_elr);
             let dirs = change.directories.as_ref();
             let dirs = dirs.map_or(String::new(), |ids| format!(" dirs={}", directory_numbers(ids)));
             let recovering = change.recovering.map_or(String::new(), |is| format!(" recovering={is}"));
@@ -382,7 +394,8 @@ fn described(record: &MetadataRecord) -> String {
         }
         MetadataRecord::DelegationToken { id, token: Some(token) } => {
             let DelegationToken { owner, requester, renewers, max_ms, expires_ms, .. } = token;
-            let (max_ms, expires_ms) = (max_ms / 3_600_000, expires_ms / 3_600_000);
+            let max_ms = max_ms / 3_600_000;
+            let expires_ms = expires_ms / 3_600_000;
             format!(
                 "DelegationToken {id} owner={owner} by={requester} {renewers:?} expires={expires_ms}h max={max_ms}h"
             )

@@ -75,10 +75,12 @@ impl<'a> AnswerRound<'a> {
 
     /// Finds out whether the source still has the logs of those partitions whose copying was interrupted.
     pub async fn verify(&mut self, served: Vec<&'a AskedPartition<'a>>) {
-        let (link, now) = (&self.shared.link, self.shared.link.env().now());
+        let link = &self.shared.link;
+        let now = self.shared.link.env().now();
         let mut doubted = BTreeMap::new();
         for asked in served.into_iter().filter(|it| !it.item.progress.lock().is_verified(it.item.source_epoch, now)) {
-            let (AskedPartition { item, at, .. }, mut progress) = (asked, asked.item.progress.lock());
+            let AskedPartition { item, at, .. } = asked;
+            let mut progress = asked.item.progress.lock();
             // A tiered log that has just started empty has yet to raise its start in the tier.
             let start = missing_offsets(&item.partition).map_or(at.log_start, |missing| missing.end);
             progress.verified_in = (at.from <= start).then_some(item.source_epoch);
@@ -103,7 +105,8 @@ impl<'a> AnswerRound<'a> {
 
     /// True if the log has grown.
     pub async fn take(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> bool {
-        let (parting, is_verified) = (&answer.diverging_epoch, asked.item.progress.lock().verified_in.is_some());
+        let parting = &answer.diverging_epoch;
+        let is_verified = asked.item.progress.lock().verified_in.is_some();
         if asked.at.from == 0 && !asked.item.progress.lock().has_begun() {
             asked.item.progress.lock().is_first_copy = true;
         }
@@ -125,7 +128,8 @@ impl<'a> AnswerRound<'a> {
     pub async fn finish(mut self) {
         self.look_up_ranges().await;
         self.ignore_deposed_leader().await;
-        let (overtaken, diverged) = (std::mem::take(&mut self.overtaken), std::mem::take(&mut self.diverged));
+        let overtaken = std::mem::take(&mut self.overtaken);
+        let diverged = std::mem::take(&mut self.diverged);
         let starts: Vec<_> = overtaken.into_iter().filter(|(asked, start)| self.may_skip(asked, *start)).collect();
         let cuts: Vec<_> = diverged.into_iter().filter(|(asked, parting)| self.may_truncate(asked, *parting)).collect();
         // A log that is still being written refuses, and gets the same answer again.
@@ -146,8 +150,10 @@ impl<'a> AnswerRound<'a> {
     }
 
     async fn append(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> Result<bool, String> {
-        let (link, AskedPartition { item, at, .. }) = (&self.shared.link, asked);
-        let (sent, now_ms) = (answer.records.unwrap_or_default(), link.env().wall_ms());
+        let link = &self.shared.link;
+        let AskedPartition { item, at, .. } = asked;
+        let sent = answer.records.unwrap_or_default();
+        let now_ms = link.env().wall_ms();
         if !sent.is_empty() && item.is_halted(&link.parts.metadata.image()) {
             return Ok(false);
         }
@@ -274,14 +280,16 @@ impl<'a> AnswerRound<'a> {
         }
         if asked.item.progress.lock().is_first_copy {
             // The copy follows the source's log start, so it would have deleted these records too.
-            let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
+            let mirror = &self.shared.link.name;
+            let partition = &asked.item.partition;
             tracing::warn!(mirror, ?partition, from, start, "the source deleted records during the initial copy");
             asked.item.progress.lock().skipped += start - from;
             return true;
         }
         // Streams deletes from these what it has processed, moments later, and sets no other limit.
         if asked.item.topic().ends_with("-repartition") && asked.item.partition.settings().retention_ms < 0 {
-            let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
+            let mirror = &self.shared.link.name;
+            let partition = &asked.item.partition;
             tracing::info!(mirror, ?partition, from, start, "Kafka Streams purged records before they were copied");
             return true;
         }

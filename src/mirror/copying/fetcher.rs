@@ -48,7 +48,8 @@ const THROTTLE_MS_MAX: i32 = 60_000;
 
 /// Runs for ever.
 pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: watch::Receiver<Arc<Vec<CopyItem>>>) {
-    let (env, client) = (shared.link.env().clone(), shared.link.settings.client_of(leader));
+    let env = shared.link.env().clone();
+    let client = shared.link.settings.client_of(leader);
     let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, all_due: None, answered: None };
     loop {
         let items = assigned.borrow_and_update().clone();
@@ -95,7 +96,8 @@ impl SourceFetcher<'_> {
 
     /// The chosen partitions that can be fetched now, beginning with the one whose turn it is.
     async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchChoice) -> Vec<AskedPartition<'i>> {
-        let (link, began) = (&self.shared.link, self.shared.link.env().now());
+        let link = &self.shared.link;
+        let began = self.shared.link.env().now();
         let log_dirs = link.parts.partitions.log_dirs();
         let full_paths = log_dirs.full();
         let full: Vec<_> = log_dirs.paths().filter(|(_, path)| full_paths.contains(path)).map(|(id, _)| id).collect();
@@ -129,7 +131,8 @@ impl SourceFetcher<'_> {
     }
 
     async fn fetch(&mut self, asked: &[AskedPartition<'_>], choice: FetchChoice) -> Result<(), String> {
-        let (link, began) = (&self.shared.link, self.shared.link.env().now());
+        let link = &self.shared.link;
+        let began = self.shared.link.env().now();
         let served = self.client.versions(Destination::Any).await?;
         let newest = served.get(&(ApiKey::Fetch as i16)).map_or(0, |versions| *versions.end());
         let have_ids = asked.iter().all(|asked| asked.item.note.source_id != 0);
@@ -170,7 +173,8 @@ impl SourceFetcher<'_> {
                 .with_partition_max_bytes(settings.partition_bytes_max)
         };
         let topics = asked.chunk_by(|one, next| Arc::ptr_eq(&one.item.note, &next.item.note)).map(|of_topic| {
-            let (item, topic) = (of_topic[0].item, FetchTopic::default());
+            let item = of_topic[0].item;
+            let topic = FetchTopic::default();
             let topic = match version >= WITH_TOPIC_IDS {
                 true => topic.with_topic_id(KafkaUuid(item.note.source_id).into()),
                 false => topic.with_topic(text(item.topic()).into()),
@@ -205,7 +209,9 @@ impl SourceFetcher<'_> {
         let key =
             |item: &'_ CopyItem| if by_id { (item.note.source_id, None) } else { (0, Some(item.topic().clone())) };
         let mut open: BTreeMap<_, _> = asked.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
-        let (mut round, mut bytes, mut passed_over) = (AnswerRound::new(self.shared, &self.client), 0, None);
+        let mut round = AnswerRound::new(self.shared, &self.client);
+        let mut bytes = 0;
+        let mut passed_over = None;
         let mut answers = Vec::new();
         for topic in response.responses {
             let key = if by_id { (KafkaUuid::from(topic.topic_id).0, None) } else { (0, Some((**topic.topic).into())) };

@@ -86,7 +86,8 @@ impl CopyShared {
     /// Notes why a partition was not fetched. It is tried again after a pause, and with fresh metadata.
     pub fn retry(&self, item: &CopyItem, why: String) {
         let mut progress = item.progress.lock();
-        (progress.error, progress.not_before) = (Some(why), Some(self.link.env().now() + self.link.settings.backoff));
+        progress.error = Some(why);
+        progress.not_before = Some(self.link.env().now() + self.link.settings.backoff);
         progress.verified_in = None;
         self.is_stale.notify_one();
     }

@@ -39,11 +39,13 @@ type SourceFetcherHandle = (watch::Sender<Arc<Vec<CopyItem>>>, OwnedTask);
 
 /// Runs for ever.
 pub async fn run(link: Arc<MirrorLink>) {
-    let (env, mut images) = (link.env().clone(), link.parts.metadata.watch());
+    let env = link.env().clone();
+    let mut images = link.parts.metadata.watch();
     let Some(local) = link.local_client() else { return };
     let mut copier =
         MirrorCopier { shared: CopyShared::new(link, local), view: Err(String::new()), fetchers: BTreeMap::new() };
-    let (mut ask_at, shared) = (env.now(), copier.shared.clone());
+    let mut ask_at = env.now();
+    let shared = copier.shared.clone();
     let mut isolation = IsolationCheck::default();
     loop {
         let image = images.borrow_and_update().clone();
@@ -61,7 +63,8 @@ pub async fn run(link: Arc<MirrorLink>) {
             let pause = if copier.view.is_ok() { shared.link.refresh_interval() } else { shared.link.settings.backoff };
             ask_at = env.now() + pause;
         }
-        let (is_idle, is_stopping) = (items.is_empty(), items.iter().any(|item| item.note.is_stopping()));
+        let is_idle = items.is_empty();
+        let is_stopping = items.iter().any(|item| item.note.is_stopping());
         let (raises, are_all_led) = copier.assign(items);
         if !raises.is_empty()
             && let Err(why) = shared.link.change(MirrorChange::RaiseEpochs(raises)).await
@@ -98,11 +101,15 @@ struct MirrorCopier {
 impl MirrorCopier {
     /// The partitions to copy, those of a topic together. Those that are paused or have failed keep their progress.
     fn items(&self, image: &ClusterImage) -> Vec<CopyItem> {
-        let (link, mut items, mut led) = (&self.shared.link, Vec::new(), BTreeMap::new());
-        let (known, now) = (link.status.partitions.lock().clone(), link.env().now());
+        let link = &self.shared.link;
+        let mut items = Vec::new();
+        let mut led = BTreeMap::new();
+        let known = link.status.partitions.lock().clone();
+        let now = link.env().now();
         let is_compacted_by_default = link.parts.config.load().topic(&BTreeMap::new()).cleanup_policy.compact;
         for (topic, note) in MirroredTopic::existing(image, &link.name).filter(|(_, note)| note.is_closed()) {
-            let (note, overrides) = (Arc::new(note), image.settings.of(ResourceKind::Topic, &topic.name));
+            let note = Arc::new(note);
+            let overrides = image.settings.of(ResourceKind::Topic, &topic.name);
             let is_compacted =
                 overrides.get("cleanup.policy").map_or(is_compacted_by_default, |it| it.contains("compact"));
             let cuts = Failback::running(image, topic).unwrap_or_default().cuts;
@@ -136,8 +143,9 @@ impl MirrorCopier {
     /// Gives the partitions to fetchers. Returns the epochs to ask for, and whether all have a leader at the source.
     fn assign(&mut self, items: Vec<CopyItem>) -> (Vec<(String, i32, LeaderEpoch)>, bool) {
         let count = self.shared.link.parts.config.load().broker().mirror_num_replica_fetchers.unsigned_abs().max(1);
-        let (mut wanted, mut raises, mut are_all_led) =
-            (BTreeMap::<SourceFetcherId, Vec<CopyItem>>::new(), Vec::new(), true);
+        let mut wanted = BTreeMap::<SourceFetcherId, Vec<CopyItem>>::new();
+        let mut raises = Vec::new();
+        let mut are_all_led = true;
         for item in items {
             let (leader, source_epoch) = match self.leader_of(&item) {
                 Ok(found) => found,
@@ -159,7 +167,8 @@ impl MirrorCopier {
         }
         self.fetchers.retain(|id, (_, task)| wanted.contains_key(id) && !task.has_ended());
         for (id, items) in wanted {
-            let (leader, shared) = (id.0.clone(), self.shared.clone());
+            let leader = id.0.clone();
+            let shared = self.shared.clone();
             let (assigned, _) = self.fetchers.entry(id).or_insert_with(|| {
                 let (assigned, items) = watch::channel(Arc::default());
                 (assigned, OwnedTask::spawn(self.shared.link.env(), fetcher::run(shared, leader, items)))

@@ -88,7 +88,9 @@ impl PartitionCopy {
 
     /// Notes that nothing is copied yet, so that nothing can be out of date.
     pub fn note_empty(&mut self, now_ms: WallMillis) {
-        (self.heard_ms, self.caught_up_ms, self.suspect_below) = (now_ms, now_ms, 0);
+        self.heard_ms = now_ms;
+        self.caught_up_ms = now_ms;
+        self.suspect_below = 0;
     }
 
     /// The first offset of `batches`, which follow `from`, that a compacted source has removed while the copy was away
@@ -118,11 +120,16 @@ impl PartitionCopy {
 
     /// Notes an answer of the source, after which the log ends at `log_end`.
     pub fn note_answer(&mut self, source_end: Offset, log_end: Offset, (now, now_ms): (Instant, WallMillis)) {
-        (self.source_end, self.heard_ms) = (Some((source_end, now)), now_ms);
-        (self.error, self.not_before, self.damaged) = (None, None, 0);
+        self.source_end = Some((source_end, now));
+        self.heard_ms = now_ms;
+        self.error = None;
+        self.not_before = None;
+        self.damaged = 0;
         self.appended = [self.appended[1].min(log_end), log_end];
         if log_end >= source_end {
-            (self.level, self.caught_up_ms, self.is_first_copy) = (now, now_ms, false);
+            self.level = now;
+            self.caught_up_ms = now_ms;
+            self.is_first_copy = false;
         }
     }
 

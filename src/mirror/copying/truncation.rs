@@ -23,7 +23,8 @@ const MARKERS_BYTES: i32 = 64 << 10;
 
 /// Takes the next step for the partitions that this broker leads. True while one of them has more to do.
 pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
-    let (mut is_running, mut truncated) = (false, Vec::new());
+    let mut is_running = false;
+    let mut truncated = Vec::new();
     for (topic, note) in MirroredTopic::existing(image, &link.name).filter(|(_, note)| !note.is_forced) {
         let Some(Failback { phase, mut cuts, .. }) = Failback::running(image, topic) else { continue };
         let mut led = link.parts.partitions.of_topic(topic.id);
@@ -60,7 +61,8 @@ async fn find_aborted(link: &MirrorLink, led: &[Arc<Partition>], cuts: &BTreeMap
     let fetched = Box::pin(link.source.fetch_many(&wanted, Visible::Committed, link.settings.response_bytes_max)).await;
     for (name, fetched) in fetched {
         let (Some(progress), Ok(fetched)) = (unknown.get(&name), fetched) else { continue };
-        let (cut, fetched) = (cuts[&name.partition], fetched.unwrap_or_default());
+        let cut = cuts[&name.partition];
+        let fetched = fetched.unwrap_or_default();
         // The response may have had no room for this partition.
         if !fetched.records.is_empty() || fetched.unstable.start <= cut {
             progress.lock().aborted_from = Some(fetched.aborted.iter().fold(cut, |first, (_, it)| first.min(*it)));

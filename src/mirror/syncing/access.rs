@@ -221,7 +221,9 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         Err(why) if why.code() == ErrorCode::SecurityDisabled => return Ok(()),
         described => described?,
     };
-    let (wanted, has, mut made) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(has), made(link, ACL));
+    let wanted = BTreeSet::from_iter(wanted);
+    let has = BTreeSet::from_iter(has);
+    let mut made = made(link, ACL);
     made.extend(has.iter().filter(|acl| is_of_a_mirror(acl) && was_handed_over(acl)).map(Acl::to_string));
     let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
     // To delete a denial revokes nothing, so a denial is always copied back.
@@ -319,7 +321,8 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
         described => described?,
     };
     wanted.retain(|owner, _| owner.0.get(&QuotaKind::ClientId) != Some(&Some(link.settings.client_id.clone())));
-    let (has, made) = (local.describe_quotas().await?, made(link, QUOTA));
+    let has = local.describe_quotas().await?;
+    let made = made(link, QUOTA);
     let mut own: BTreeMap<&QuotaOwner, Vec<(&str, Option<f64>)>> = BTreeMap::new();
     for owner in wanted.keys().chain(has.keys()).collect::<BTreeSet<_>>() {
         let [theirs, ours] = [&wanted, &has].map(|quotas| quotas.get(owner));

@@ -48,8 +48,9 @@ impl CatchUpMarks {
     /// Stores the time of each mark that the copy has reached. A topic gets a new mark when a quarter of its
     /// `delete.retention.ms` has passed, so that its next leader can tell whether tombstones may be gone.
     pub async fn advance(&mut self, link: &MirrorLink, local: &KafkaClient) {
-        let (image, config, now_ms) =
-            (link.parts.metadata.image(), link.parts.config.load_full(), link.env().wall_ms());
+        let image = link.parts.metadata.image();
+        let config = link.parts.config.load_full();
+        let now_ms = link.env().wall_ms();
         let is_due = |(topic, note): &(&Topic, MirroredTopic)| {
             let settings = config.topic(&image.settings.of(ResourceKind::Topic, &topic.name));
             note.is_closed()

@@ -33,7 +33,8 @@ pub async fn skip_history(link: &MirrorLink) {
 
 /// Repeats the jobs that are new since the last round.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
-    let (image, notes) = (link.parts.metadata.image(), made(link, LAST));
+    let image = link.parts.metadata.image();
+    let notes = made(link, LAST);
     let last = notes.iter().filter_map(|it| parse_last(it)).find(|(_, choice)| *choice == link.settings.erasures_text);
     // The source hides the jobs of a topic that it hides.
     let mut copies = MirroredTopic::existing(&image, &link.name).filter(|(_, it)| it.is_closed() && !it.is_orphan());
@@ -61,7 +62,8 @@ pub async fn exchange(
     let shared = survey(link, &topics, epochs).await?;
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
-    let (mut asked, mut unshared) = (with_hashes(0, topics), made(link, UNSHARED));
+    let mut asked = with_hashes(0, topics);
+    let mut unshared = made(link, UNSHARED);
     let image = link.parts.metadata.image();
     let latest = image.orders.latest();
     loop {
@@ -96,7 +98,8 @@ async fn survey(
     topics: &[String],
     epochs: &BTreeMap<PartitionName, DivergedEpochs>,
 ) -> Result<BTreeSet<u128>, String> {
-    let (mut salts, mut conflict) = (BTreeSet::new(), None);
+    let mut salts = BTreeSet::new();
+    let mut conflict = None;
     let look = |job: &JobDetails| {
         let salt = from_hex(&job.salt);
         salts.extend(salt);
@@ -139,7 +142,8 @@ async fn repeat(
     (last, topics): (u32, Vec<String>),
     is_noted: bool,
 ) -> Result<(), String> {
-    let (mut asked, mut known) = (with_hashes(last, topics), None);
+    let mut asked = with_hashes(last, topics);
+    let mut known = None;
     loop {
         let JobPage { orders: jobs, next, .. } = page(&link.source, &asked).await?;
         // After a failover, the source also has the jobs that it has copied from here.
@@ -177,7 +181,8 @@ fn parse_last(note: &str) -> Option<(u32, &str)> {
 
 /// `None` unless it erases records of a topic that is being copied. `id_of` gives its ID in the order's cluster.
 fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u128) -> Result<Option<NewJob>, String> {
-    let (image, name) = (link.parts.metadata.image(), &job.topic);
+    let image = link.parts.metadata.image();
+    let name = &job.topic;
     let is_copy = |note: MirroredTopic| {
         note.mirror == link.name && note.is_closed() && KafkaUuid(id_of(&note)).to_string() == job.topic_id
     };

@@ -14,7 +14,8 @@ use ottla_client::{KafkaClient, PartitionName};
 /// Publishes these notices. No stop waits for them.
 pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopier) {
     let Ok(all) = local.mirrors().await else { return };
-    let (mut notices, mut forecasts) = (Notices::of(Area::Retention), BTreeMap::new());
+    let mut notices = Notices::of(Area::Retention);
+    let mut forecasts = BTreeMap::new();
     for topic in all.mirrors.iter().filter(|mirror| mirror.name == link.name).flat_map(|mirror| &mirror.topics) {
         let reported = || topic.partitions.iter().filter_map(|it| Some((it.partition, it.progress.as_ref()?)));
         let expiring = reported().filter_map(|(index, it)| Some((index, it.expiring.as_ref()?)));

@@ -32,7 +32,8 @@ pub fn awaits_access(link: &MirrorLink) -> bool {
 
 /// Takes the steps that are due. One that fails is a notice, and the next round tries again.
 pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) {
-    let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Failback));
+    let image = link.parts.metadata.image();
+    let mut notices = Notices::of(Area::Failback);
     let topics: Vec<_> = running(&image, &link.name).collect();
     let within = |phase| topics.iter().filter(move |(_, it)| it.phase == phase);
     let names = |phase| Vec::from_iter(within(phase).map(|(topic, _)| topic.name.to_string()));
@@ -80,13 +81,15 @@ pub async fn note_running(link: &MirrorLink) -> Result<(), String> {
 
 /// Repeats the erasure step for those of the topics that wait to be saved. Either cluster may have erased since.
 pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), String> {
-    let (image, names) = (link.parts.metadata.image(), BTreeSet::from_iter(names.iter().map(String::as_str)));
+    let image = link.parts.metadata.image();
+    let names = BTreeSet::from_iter(names.iter().map(String::as_str));
     let is_due = |(topic, it): &(&Topic, Failback)| it.phase == Saving && names.contains(&*topic.name);
     let topics = Vec::from_iter(running(&image, &link.name).filter(is_due));
     if topics.is_empty() {
         return Ok(());
     }
-    let (local, takeover) = (&link.local_client().ok_or("the broker is shutting down")?, takeover(link).await?);
+    let local = &link.local_client().ok_or("the broker is shutting down")?;
+    let takeover = takeover(link).await?;
     let epochs = divergence::epochs(link, local, &cuts(topics.iter()), &takeover).await?;
     let names = topics.iter().map(|(topic, _)| topic.name.to_string()).collect();
     erasures::exchange(link, local, names, &takeover.copies, &epochs).await
@@ -95,7 +98,8 @@ pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), Stri
 /// Keeps `--start` after an abandoned failback from restoring the ACLs and users that this cluster has revoked. If a
 /// topic of that failback is copied again, this cluster also follows the source's revocations.
 pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
-    let (image, notes) = (link.parts.metadata.image(), access::made(link, UNFINISHED));
+    let image = link.parts.metadata.image();
+    let notes = access::made(link, UNFINISHED);
     let topic = |name: &str| image.topics.by_name(name);
     let is_abandoned = |name: &&str| {
         topic(name)
@@ -158,12 +162,13 @@ async fn rewind_groups(
     cuts: &BTreeMap<PartitionName, Offset>,
     notices: &mut Notices,
 ) -> Result<(), String> {
-    let (groups, stable) = (local.list_groups().await?, Default::default());
+    let groups = local.list_groups().await?;
+    let stable = Default::default();
     let ends = known_ends(local, &Vec::from_iter(cuts.keys().cloned())).await;
     let has_diverged = cuts.iter().any(|(name, cut)| ends.get(name).is_none_or(|end| end > cut));
     for groups in groups.chunks(GROUPS_AT_ONCE) {
-        let (own, theirs) =
-            (local.commits_of_groups(groups, &stable).await, link.source.commits_of_groups(groups, &stable).await);
+        let own = local.commits_of_groups(groups, &stable).await;
+        let theirs = link.source.commits_of_groups(groups, &stable).await;
         for ((group, own), theirs) in groups.iter().zip(own).zip(theirs) {
             let theirs = match theirs {
                 Err(why)

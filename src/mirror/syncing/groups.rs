@@ -109,12 +109,14 @@ impl GroupCopier {
 
     /// For a forced stop: commits what the source last told, but no more than the copy has.
     pub async fn clamp(&mut self, link: &MirrorLink, local: &KafkaClient) {
-        let (mut notices, stopping) = (Notices::of(Area::Groups), copied_topics(link));
+        let mut notices = Notices::of(Area::Groups);
+        let stopping = copied_topics(link);
         let mut forced = GroupCopier { guard: self.guard.without_source(), ..GroupCopier::default() };
         for (id, seen) in &self.groups {
             let mut commits = seen.commits.clone();
             commits.retain(|name, _| stopping.get(&name.topic).is_some_and(|note| note.is_forced));
-            let (listing, mut written) = (seen.listing.clone(), seen.written.clone());
+            let listing = seen.listing.clone();
+            let mut written = seen.written.clone();
             written.retain(|name, _| commits.contains_key(name));
             forced.groups.insert(id.clone(), SeenGroup { commits, written, ..SeenGroup::new(listing) });
         }
@@ -139,7 +141,8 @@ impl GroupCopier {
         // Offsets also vanish with their topic, or with the right to see it. Then the copy keeps its own.
         let names: Vec<&str> = topics.keys().map(String::as_str).collect();
         let view = SourceView::of(link, &link.source, Some(&names)).await?;
-        let (mut before, mut moved) = (std::mem::take(&mut self.groups), None);
+        let mut before = std::mem::take(&mut self.groups);
+        let mut moved = None;
         let copies = std::mem::replace(&mut self.topics, topics.values().map(|note| note.id).collect());
         if !copies.is_subset(&self.topics) {
             before.values_mut().for_each(|seen| seen.settled = None);
@@ -152,7 +155,8 @@ impl GroupCopier {
         }
         topics.retain(|name, note| view.original(name, note).is_ok());
         for (listing, commits) in listings.into_iter().zip(found) {
-            let (id, seen) = (listing.id.clone(), before.remove(&listing.id));
+            let id = listing.id.clone();
+            let seen = before.remove(&listing.id);
             let mut commits = match commits {
                 Ok(commits) => commits,
                 Err(why) if why.code() == ErrorCode::GroupIdNotFound => StoredCommits::new(),
@@ -204,7 +208,8 @@ impl GroupCopier {
 
     /// Commits what has changed, and at a stop all. Offsets are also renewed before they could expire.
     async fn write(&mut self, link: &MirrorLink, local: &KafkaClient, round: GroupRound, notices: &mut Notices) {
-        let (image, now) = (link.parts.metadata.image(), link.env().now());
+        let image = link.parts.metadata.image();
+        let now = link.env().now();
         let retention_minutes = link.parts.config.load().broker().offsets_retention_minutes.unsigned_abs();
         let renewal = Duration::from_secs(u64::from(retention_minutes) * 60) / 4;
         let is_due =

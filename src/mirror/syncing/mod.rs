@@ -55,7 +55,8 @@ const STOP_HEAD_START: Duration = Duration::from_secs(2);
 pub async fn run(link: Arc<MirrorLink>) {
     let Some(local) = link.local_client() else { return };
     *link.status.sync.lock() = Some(SyncStatus::default());
-    let (env, mut images) = (link.env().clone(), link.parts.metadata.watch());
+    let env = link.env().clone();
+    let mut images = link.parts.metadata.watch();
     let mut syncer = MirrorSyncer {
         link: &link,
         local,
@@ -68,7 +69,8 @@ pub async fn run(link: Arc<MirrorLink>) {
         ordinary_at: None,
     };
     loop {
-        let (goals, began) = (SyncGoals::of(&images.borrow_and_update(), &link.name), env.now());
+        let goals = SyncGoals::of(&images.borrow_and_update(), &link.name);
+        let began = env.now();
         // A round may wait long for a source that is gone, and a forced stop must not wait for it.
         let is_newly_forced =
             |image: &Arc<ClusterImage>| !goals.is_forced && SyncGoals::of(image, &link.name).is_forced;
@@ -183,7 +185,8 @@ impl MirrorSyncer<'_> {
 
     /// Copies all but the records. The error is the first that would make a stop incomplete.
     async fn copy_all(&mut self, view: &SourceView, goals: &SyncGoals, round: GroupRound) -> Result<(), MirrorNotice> {
-        let (link, local) = (self.link, &self.local);
+        let link = self.link;
+        let local = &self.local;
         let topics = self.topics.follow(link, view, &goals.definition).await;
         let settings = topic_settings::copy(link, local, view).await;
         let erasures = erasures::copy(link, local, view).await;

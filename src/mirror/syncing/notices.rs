@@ -40,7 +40,8 @@ impl Area {
 
     /// An error of this area, about a topic or none.
     pub fn error(self, topic: Option<&str>, text: impl Into<String>) -> MirrorNotice {
-        let (area, topic) = (self.word().to_owned(), topic.map(str::to_owned));
+        let area = self.word().to_owned();
+        let topic = topic.map(str::to_owned);
         MirrorNotice { area, is_error: true, is_incomplete: false, topic, group: None, text: text.into() }
     }
 }

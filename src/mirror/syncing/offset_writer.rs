@@ -126,10 +126,13 @@ impl OffsetWriter<'_> {
 
     /// Decides which of a group's offsets to commit, and which to leave as they are `here`.
     fn plan(&self, seen: &mut SeenGroup, here: &PartitionEnds, guard: &OffsetGuard) -> (StoredCommits, LeftOffsets) {
-        let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
-        let (mut commits, mut left) = (StoredCommits::new(), LeftOffsets::default());
+        let id = &seen.listing.id;
+        let is_share = seen.listing.family == GroupFamily::Share;
+        let mut commits = StoredCommits::new();
+        let mut left = LeftOffsets::default();
         for (name, newest) in &seen.commits {
-            let (here, end) = (here.get(name).copied(), self.ends.get(name).copied());
+            let here = here.get(name).copied();
+            let end = self.ends.get(name).copied();
             // The mirror's own commit makes a share group look as if it had had members.
             let written = seen.written.get(name).copied();
             let is_own =
@@ -157,11 +160,13 @@ impl OffsetWriter<'_> {
                     let own = self.image.topics.by_name(&name.topic).and_then(|it| it.partition(name.partition));
                     let is_known =
                         |epoch: &i32| offset == commit.offset && own.is_some_and(|own| *epoch < own.leader_epoch);
-                    let (leader_epoch, metadata) = (commit.leader_epoch.filter(is_known), commit.metadata.clone());
+                    let leader_epoch = commit.leader_epoch.filter(is_known);
+                    let metadata = commit.metadata.clone();
                     commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata });
                 }
                 OffsetFate::Keep => {
-                    let (here, source) = (here.unwrap_or(-1), commit.offset);
+                    let here = here.unwrap_or(-1);
+                    let source = commit.offset;
                     let why = format!("the offset for {name} is {here} in this cluster but {source} at the source");
                     left.kept.insert(name.topic.clone(), why);
                 }
@@ -182,7 +187,8 @@ impl OffsetWriter<'_> {
         let undeleted = self.delete_gone(seen, &here, guard).await.map_err(failed)?;
         let (commits, mut left) = self.plan(seen, &here, guard);
         left.held.extend(undeleted);
-        let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
+        let id = &seen.listing.id;
+        let is_share = seen.listing.family == GroupFamily::Share;
         let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();
         // If the answer is lost, what is found here later may be either one.
         seen.written.retain(|name, _| !offsets.contains_key(name));

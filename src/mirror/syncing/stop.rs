@@ -41,7 +41,8 @@ impl DrainedStop {
     /// the offsets of all partitions, so repeating it during the whole copy would cost time in proportion to the square
     /// of their number.
     pub async fn await_copy(&mut self, link: &MirrorLink, local: &KafkaClient, timeout: Duration) {
-        let (env, mut behind) = (link.env(), std::mem::take(&mut self.behind));
+        let env = link.env();
+        let mut behind = std::mem::take(&mut self.behind);
         let watching = async {
             while !behind.is_empty() {
                 let copied = known_ends(local, &Vec::from_iter(behind.keys().cloned())).await;
@@ -65,7 +66,8 @@ impl DrainedStop {
         let waits = |name: &PartitionName, why: String| {
             Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)))
         };
-        let (now, before) = (link.env().now(), self.quiet.take());
+        let now = link.env().now();
+        let before = self.quiet.take();
         let moved = before.as_ref().and_then(|(was, _)| ends.keys().find(|name| was.get(*name) != ends.get(*name)));
         let since = before.filter(|_| moved.is_none()).map_or(now, |(_, since)| since);
         self.quiet = Some((ends.clone(), since));
@@ -107,7 +109,8 @@ impl DrainedStop {
 
 /// The partitions of the topics that are stopping, by force or not. Without force, none may have failed.
 pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionName>, MirrorNotice> {
-    let (image, mut partitions) = (link.parts.metadata.image(), Vec::new());
+    let image = link.parts.metadata.image();
+    let mut partitions = Vec::new();
     let topics = MirroredTopic::existing(&image, &link.name);
     for (topic, note) in topics.filter(|(_, note)| note.is_stopping() && note.is_forced == is_forced) {
         if let Some(failure) = note.failures.values().next().filter(|_| !is_forced) {
@@ -161,7 +164,8 @@ pub async fn check_view(
     stopping: &[PartitionName],
     definition: &MirrorDefinition,
 ) -> Result<(), MirrorNotice> {
-    let (is_whole, is_chosen) = (definition.state == MirrorState::Stopping, topic_filter(link, definition));
+    let is_whole = definition.state == MirrorState::Stopping;
+    let is_chosen = topic_filter(link, definition);
     let topics = Vec::from_iter(BTreeSet::from_iter(stopping.iter().map(|name| name.topic.as_str())));
     let survey = SourceSurvey::take(link, view, (!is_whole).then_some(topics.as_slice())).await;
     survey.check_brokers(link, view).map_err(|why| Area::Source.error(None, why))?;
@@ -211,7 +215,8 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
     let names = stopped.iter().flat_map(|(original, topic, _)| {
         (0..).zip(&original.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
     });
-    let (ends, mut changes) = (known_ends(&link.source, &names.collect::<Vec<_>>()).await, Vec::new());
+    let ends = known_ends(&link.source, &names.collect::<Vec<_>>()).await;
+    let mut changes = Vec::new();
     let Some(reversed) = reversed_topics(link, &image).await else { return };
     for (original, topic, note) in &stopped {
         if reversed.get(&note.id).is_some_and(|epoch| note.stops.first().is_none_or(|stop| stop.epoch < *epoch)) {

@@ -27,7 +27,8 @@ const ENDED: &str = "Ended ";
 
 /// Changes the settings of the copies that differ.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
-    let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Settings));
+    let image = link.parts.metadata.image();
+    let mut notices = Notices::of(Area::Settings);
     let topics = MirroredTopic::existing(&image, &link.name);
     let topics: Vec<_> =
         topics.filter(|(it, note)| note.is_closed() && view.original(&it.name, note).is_ok()).collect();
@@ -92,7 +93,8 @@ pub async fn wanted<'a>(
     topics: impl Iterator<Item = &'a str>,
     notices: &mut Notices,
 ) -> Vec<(&'a str, Result<SettingMap, String>)> {
-    let (topics, config): (Vec<&str>, _) = (topics.collect(), link.parts.config.load_full());
+    let topics: Vec<&str> = topics.collect();
+    let config = link.parts.config.load_full();
     let resources: Vec<_> = topics.iter().map(|name| ConfigResource::Topic((*name).to_owned())).collect();
     if topics.is_empty() {
         return Vec::new();
@@ -191,9 +193,11 @@ fn translate(
     described: Vec<ConfigDescription>,
     is_copied: impl Fn(&str) -> bool,
 ) -> (SettingMap, Vec<String>) {
-    let (mut wanted, mut left_out) = (SettingMap::new(), Vec::new());
+    let mut wanted = SettingMap::new();
+    let mut left_out = Vec::new();
     for setting in described.into_iter().map(|described| described.effective) {
-        let (key, is_own) = (setting.name, setting.source == ConfigSource::Topic);
+        let key = setting.name;
+        let is_own = setting.source == ConfigSource::Topic;
         let Some(value) = setting.value else { continue };
         let has_effect = topic_row(&key).is_some_and(|row| !matches!(row.honoured, Honoured::Ignored(_)));
         let differs = defaults.get(&key).is_some_and(|default| default.as_ref() != Some(&value));

@@ -48,7 +48,8 @@ impl TopicAdopter {
         view: &SourceView,
         definition: &MirrorDefinition,
     ) -> Result<(), MirrorNotice> {
-        let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Topics));
+        let image = link.parts.metadata.image();
+        let mut notices = Notices::of(Area::Topics);
         let grown = MirroredTopic::existing(&image, &link.name).filter_map(|(topic, note)| {
             let original = view.original(&topic.name, &note).ok().filter(|_| note.is_closed())?;
             // Its partitions have to be those that the source took over.
@@ -112,7 +113,8 @@ impl TopicAdopter {
         view: &SourceView,
         is_chosen: &(dyn Fn(&str) -> bool + Sync),
     ) -> Vec<&String> {
-        let (now, image) = (link.env().now(), link.parts.metadata.image());
+        let now = link.env().now();
+        let image = link.parts.metadata.image();
         let is_lacking = |name: &str| {
             is_chosen(name) && !view.topics.contains_key(name) && MirroredTopic::named(&image, name).is_none()
         };
@@ -218,10 +220,11 @@ fn new_topics<'a>(
     is_chosen: &dyn Fn(&str) -> bool,
     notices: &mut Notices,
 ) -> BTreeMap<&'a str, &'a ViewedTopic> {
-    let (mut new, brokers) = (BTreeMap::new(), brokers_for_copies(image));
+    let mut new = BTreeMap::new();
+    let brokers = brokers_for_copies(image);
     for (name, topic) in view.topics.iter().filter(|(name, _)| is_chosen(name)) {
-        let (note, here) =
-            (MirroredTopic::named(image, name).filter(|it| it.mirror == link.name), image.topics.by_name(name));
+        let note = MirroredTopic::named(image, name).filter(|it| it.mirror == link.name);
+        let here = image.topics.by_name(name);
         let why = match (topic, here, note) {
             (Ok(topic), ..) if topic.is_internal => continue,
             (_, Some(here), Some(note)) if here.id.0 == note.id && !note.is_closed() => {

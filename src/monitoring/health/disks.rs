@@ -76,7 +76,8 @@ fn named<T>(all: &[T], line: impl Fn(&T) -> String) -> Vec<String> {
 fn describe(DamagedReplica { partition, offsets, failure }: &DamagedReplica) -> String {
     let place = format!("{partition:?}, offsets {}", describe_offsets(offsets));
     let Some(failure) = failure else { return place };
-    let (topic, index) = (partition.topic(), partition.index());
+    let topic = partition.topic();
+    let index = partition.index();
     if failure.may_have_copy {
         return format!("{place}: {}. An unavailable replica may still have a good copy", failure.reason);
     }

@@ -23,7 +23,8 @@ pub struct MirrorHealth(Mutex<(Option<Instant>, Vec<HealthFinding>)>);
 impl MirrorHealth {
     /// At most one for each condition and mirror.
     pub fn findings(&self, services: &Services) -> Vec<HealthFinding> {
-        let (mut kept, began) = (self.0.lock(), services.env.now());
+        let mut kept = self.0.lock();
+        let began = services.env.now();
         if let Some(desk) = services.mirrors.get().filter(|_| kept.0.is_none_or(|until| began >= until)) {
             let found = (desk.report)().mirrors.iter().flat_map(of_mirror).collect();
             *kept = (Some(began + (services.env.now() - began) * KEPT_FACTOR), found);

@@ -106,10 +106,12 @@ impl Health {
 
     /// Every condition that holds.
     pub fn findings(&self) -> Vec<HealthFinding> {
-        let (image, last) = (self.services.metadata.image(), self.last.lock().clone());
+        let image = self.services.metadata.image();
+        let last = self.last.lock().clone();
         let mut found = last.findings.clone();
         if let behind @ 1.. = self.replicas_behind(&image) {
-            let (replicas, records) = (counted(behind, "replica"), last.records_behind);
+            let replicas = counted(behind, "replica");
+            let records = last.records_behind;
             let details = format!("{replicas} not in sync, at least {records} records behind in total");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
@@ -148,12 +150,14 @@ impl Health {
         if self.has_caught_up.load(Ordering::Relaxed) {
             return None;
         }
-        let (services, last) = (&self.services, self.last.lock().clone());
+        let services = &self.services;
+        let last = self.last.lock().clone();
         let Some(view) = &last.view else { return Some(if last.is_checked { NO_CONTROLLER } else { NOT_CHECKED }) };
         if services.metadata.applied_end() < view.committed {
             return Some("this node's metadata is not up to date");
         }
-        let (config, image) = (services.config.load(), services.metadata.image());
+        let config = services.config.load();
+        let image = services.metadata.image();
         // Before its new registration, the ISRs in the image are those of its last run.
         let own = image.brokers.by_id(services.node).filter(|own| own.incarnation == services.metadata.incarnation());
         if config.has_role("broker") && own.is_none_or(|own| own.fenced) {
@@ -171,14 +175,16 @@ impl Health {
     /// What a stop costs whenever it is made; or the reasons not to stop now. A voter counts only if it answers after
     /// this call began: the node that was stopped a moment ago must not.
     pub async fn may_stop(&self) -> Result<Vec<String>, Vec<String>> {
-        let (env, silence) = (&self.services.env, self.silence());
+        let env = &self.services.env;
+        let silence = self.silence();
         // Four heartbeats of the quorum, and one pull of a broker outside it.
         let deadline = env.now() + silence * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
         let unknown = || vec![NO_CONTROLLER.to_owned()];
         let state = self.inquiry.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
         let first = QuorumView::new(state, silence.as_millis() as i64, 0);
         self.judge_stop(&first)?;
-        let (now_ms, committed) = (first.now_ms(), first.state.high_watermark);
+        let now_ms = first.now_ms();
+        let committed = first.state.high_watermark;
         let mut view = QuorumView { heard_since_ms: now_ms, pulled_since_ms: now_ms, committed, ..first };
         loop {
             let verdict = self.judge_stop(&view);
@@ -222,8 +228,10 @@ impl Health {
 
     /// All brokers and partitions of the current image. It is surveyed once, when it is first asked about.
     pub(crate) fn cluster_survey(&self) -> ClusterSurvey {
-        let (config, mut kept) = (self.services.config.load(), self.cluster_survey.lock());
-        let (image, min_isr) = (self.services.metadata.image(), config.broker().min_insync_replicas);
+        let config = self.services.config.load();
+        let mut kept = self.cluster_survey.lock();
+        let image = self.services.metadata.image();
+        let min_isr = config.broker().min_insync_replicas;
         if kept.0 != (image.index, min_isr) {
             *kept = ((image.index, min_isr), survey::survey_cluster(&image, &config.inter_broker_listener(), min_isr));
         }
@@ -233,8 +241,10 @@ impl Health {
     fn judge_stop(&self, view: &QuorumView) -> Result<Vec<String>, Vec<String>> {
         // Read before the image, which therefore has at least these entries.
         let applied_end = self.services.metadata.applied_end();
-        let (image, me) = (self.services.metadata.image(), self.identity());
-        let (survey, mut objections) = (self.survey(&image), view.objections(me, &image));
+        let image = self.services.metadata.image();
+        let me = self.identity();
+        let survey = self.survey(&image);
+        let mut objections = view.objections(me, &image);
         objections.extend(survey.objections.iter().cloned().chain(disks::objection(&self.services)));
         if applied_end < view.committed {
             objections.push("this node's metadata is not up to date, so the ISRs are unknown".into());
@@ -254,7 +264,9 @@ impl Health {
 
     /// Looks and logs; never returns. `looked` is called after each look.
     pub async fn watch(&self, looked: impl Fn()) {
-        let (services, mut conditions, mut copies) = (&self.services, ConditionLog::default(), CopyLog::default());
+        let services = &self.services;
+        let mut conditions = ConditionLog::default();
+        let mut copies = CopyLog::default();
         let started = services.env.now();
         loop {
             let (view, findings) = self.ask_quorum().await;
@@ -267,7 +279,8 @@ impl Health {
             let records_behind = self.lag(&survey.behind);
             let is_electing = view.is_none() && findings.iter().all(|one| one.condition != &Condition::REFUSED);
             *self.last.lock() = Arc::new(HealthLook { is_checked: true, view, findings, records_behind });
-            let (now, session) = (services.env.now(), services.config.load().broker().broker_session_timeout_ms);
+            let now = services.env.now();
+            let session = services.config.load().broker().broker_session_timeout_ms;
             conditions.note(&self.findings(), now, millis(session));
             let progress = CopyProgress {
                 replicas: survey.behind.len() + survey.arriving.len(),
@@ -283,13 +296,15 @@ impl Health {
 
     /// Asks the leader; and every controller, if there is no leader or a voter is silent: their failures say why.
     async fn ask_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
-        let (silence, earlier) = (self.silence(), self.last.lock().view.as_ref().map(|view| view.state.high_watermark));
+        let silence = self.silence();
+        let earlier = self.last.lock().view.as_ref().map(|view| view.state.high_watermark);
         let view = |state: QuorumState| {
             let committed = earlier.unwrap_or(state.high_watermark);
             Some(QuorumView::new(state, silence.as_millis() as i64, committed)).filter(QuorumView::has_majority)
         };
         let mut best = self.inquiry.ask_leader(silence).await.and_then(view);
-        let (mut silent, mut found) = (Vec::new(), Vec::new());
+        let mut silent = Vec::new();
+        let mut found = Vec::new();
         if !best.as_ref().is_some_and(QuorumView::is_complete) {
             for answer in self.inquiry.ask_all(silence).await {
                 match answer {
@@ -322,7 +337,8 @@ impl Health {
 
     /// Replicas outside the ISR, without those of a data directory that is offline: they cannot catch up.
     fn replicas_behind(&self, image: &ClusterImage) -> usize {
-        let (partitions, survey) = (&self.services.partitions, self.survey(image));
+        let partitions = &self.services.partitions;
+        let survey = self.survey(image);
         if partitions.log_dirs().offline().0 == 0 {
             return survey.behind.len();
         }

@@ -165,7 +165,8 @@ impl QuorumView {
         let stays = |id: BrokerId| image.brokers.by_id(id).is_none() || image.brokers.is_active(id);
         let others = self.state.voters.iter().filter(|voter| !me.is(voter));
         let left = others.filter(|voter| self.counts(voter) && stays(voter.id)).count();
-        let (all, needed) = (self.state.voters.len(), self.majority());
+        let all = self.state.voters.len();
+        let needed = self.majority();
         if left < needed {
             objections
                 .push(format!("the quorum would be lost: it needs {needed} of {all} voters, and {left} would remain"));
@@ -231,7 +232,9 @@ mod tests {
             fetched_ms: NOW_MS - silent_ms,
             caught_up_ms: -1,
         };
-        let (voters, observers, nodes) = ((1..).zip(voters).map(voter).collect(), Vec::new(), Vec::new());
+        let voters = (1..).zip(voters).map(voter).collect();
+        let observers = Vec::new();
+        let nodes = Vec::new();
         let state = QuorumState { leader: BrokerId(1), leader_epoch: 1, high_watermark: 10, voters, observers, nodes };
         QuorumView::new(state, 2000, 10)
     }
@@ -243,7 +246,9 @@ mod tests {
     #[test]
     fn a_voter_may_stop_if_most_voters_stay_and_have_everything() {
         let may_stop = |voters: &[(i64, Offset)]| view(voters).objections(ME, &with_broker(1)).is_empty();
-        let (good, silent, behind) = ((0, 10), (2001, 10), (0, 9));
+        let good = (0, 10);
+        let silent = (2001, 10);
+        let behind = (0, 9);
         assert!(may_stop(&[good]) && may_stop(&[good; 3]) && may_stop(&[good, good, good, good, silent]));
         assert!(may_stop(&[behind, good, good]), "nothing depends on this one");
         assert!(!may_stop(&[good; 2]) && !may_stop(&[good, good, silent]) && !may_stop(&[good, good, behind]));

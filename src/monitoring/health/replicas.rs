@@ -28,7 +28,8 @@ pub struct ReplicaSurvey {
 
 impl ReplicaSurvey {
     pub fn of(image: &ClusterImage, node: BrokerId, default_min_isr: i32) -> ReplicaSurvey {
-        let (made_of, cluster_problems) = ((image.index, default_min_isr), cluster::describe(image, node));
+        let made_of = (image.index, default_min_isr);
+        let cluster_problems = cluster::describe(image, node);
         let mut survey = ReplicaSurvey { made_of, cluster_problems, ..ReplicaSurvey::default() };
         let mut endangered = 0;
         for topic in image.topics.iter() {
@@ -43,12 +44,14 @@ impl ReplicaSurvey {
                     continue;
                 }
                 // To wait helps only until every other replica is in sync.
-                let (others, left) = (partition.replicas.len() - 1, partition.isr.len() - 1);
+                let others = partition.replicas.len() - 1;
+                let left = partition.isr.len() - 1;
                 survey.too_few_replicas += usize::from(others < min_isr);
                 if left < min_isr.min(others) {
                     endangered += 1;
                     if endangered <= NAMED_MAX {
-                        let (name, left) = (&topic.name, counted(left, "in-sync replica"));
+                        let name = &topic.name;
+                        let left = counted(left, "in-sync replica");
                         survey.objections.push(format!(
                             "without this node, {name}-{index} would have {left}, min.insync.replicas is {min_isr}"
                         ));
@@ -79,7 +82,8 @@ mod tests {
     /// Of node 1, with `min.insync.replicas=2`: behind, arriving, objections, too few replicas.
     fn survey(replicas: &[i32], isr: &[i32], adding: &[i32]) -> [usize; 4] {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let (leader, none) = (isr.first().copied().map(BrokerId), PartitionRegistration::default());
+        let leader = isr.first().copied().map(BrokerId);
+        let none = PartitionRegistration::default();
         let registration =
             PartitionRegistration { replicas: ids(replicas), isr: ids(isr), adding: ids(adding), leader, ..none };
         let image = ClusterImage::default().replay(&[

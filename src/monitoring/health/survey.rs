@@ -24,7 +24,8 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
     let topics = |internal| image.topics.iter().filter(move |it| internal_topics::is_internal(&it.name) == internal);
     for topic in topics(false).chain(topics(true)) {
         if !internal_topics::is_internal(&topic.name) {
-            (survey.topics, survey.partitions) = (survey.topics + 1, survey.partitions + topic.partitions.len());
+            survey.topics = survey.topics + 1;
+            survey.partitions = survey.partitions + topic.partitions.len();
         }
         let min_isr = min_isr_of(image, &topic.name, default_min_isr);
         for (index, partition) in (0..).zip(&topic.partitions) {
@@ -35,7 +36,8 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
                 broker.led += usize::from(partition.leader == Some(*replica));
             }
             let name = (&*topic.name, index);
-            let (in_sync, replicas) = (partition.isr.len(), partition.replicas.len());
+            let in_sync = partition.isr.len();
+            let replicas = partition.replicas.len();
             if partition.leader.is_none() {
                 let eligible = partition.isr.iter().chain(&partition.elr).map(|broker| broker.0);
                 survey.offline.note(name, eligible, || why_offline(image, partition));

@@ -32,10 +32,12 @@ pub struct TierHealth(Mutex<(Option<Instant>, Option<String>)>);
 
 impl TierHealth {
     pub fn findings(&self, services: &Services, image: &ClusterImage) -> Vec<HealthFinding> {
-        let (config, now_ms) = (services.config.load(), services.env.wall_ms());
+        let config = services.config.load();
+        let now_ms = services.env.wall_ms();
         let mut all = vec![(&Condition::JOB_OPEN, open_job(image, now_ms))];
         if let Some(tier) = services.partitions.replication().tier() {
-            let (settings, meters) = (config.broker(), tier.meters());
+            let settings = config.broker();
+            let meters = tier.meters();
             let limit_ms = late_ms(settings.ottla_tier_restore_point_interval_ms, RESTORE_INTERVALS_MAX);
             let age_ms = meters.restore_point_ms().map(|at_ms| now_ms - at_ms).filter(|age_ms| *age_ms > limit_ms);
             all.extend([
@@ -54,7 +56,8 @@ impl TierHealth {
     }
 
     fn lagging(&self, services: &Services, settings: &BrokerSettings) -> Option<String> {
-        let (mut kept, began) = (self.0.lock(), services.env.now());
+        let mut kept = self.0.lock();
+        let began = services.env.now();
         if kept.0.is_none_or(|until| began >= until) {
             let limit_ms = late_ms(settings.remote_log_manager_task_interval_ms, UPLOAD_INTERVALS_MAX);
             let partitions = survey_tier(services, None).into_iter().flat_map(|topic| topic.partitions);
@@ -130,7 +133,8 @@ fn open_job(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
     let (brokers, awaits_tier) = awaited_by(state, image);
     let awaited =
         brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "tiered storage".into()));
-    let (id, age) = (state.order.id, time_span(now_ms - state.order.given_ms));
+    let id = state.order.id;
+    let age = time_span(now_ms - state.order.given_ms);
     Some(format!("job {id} started {age} ago and is waiting for {}", awaited.collect::<Vec<_>>().join(", ")))
 }
 
@@ -145,7 +149,8 @@ mod tests {
     #[test]
     fn a_job_is_reported_after_a_day_until_it_is_complete() {
         let (topic_name, hashes, ends, brokers) = Default::default();
-        let (kind, topic) = (JobKind::RotateRoot, KafkaUuid(0));
+        let kind = JobKind::RotateRoot;
+        let topic = KafkaUuid(0);
         let job = Job { id: 1, kind, given_ms: 0, salt: 0, topic, topic_name, hashes, ends, brokers };
         let given = MetadataRecord::Order(JobChange::Given(Arc::new(job)));
         let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(Broker::plain(3)), given]);

@@ -34,8 +34,8 @@ async fn encrypted(client: Client, security: &SecuritySettings) -> Client {
 async fn halting_client(world: &World) -> Client {
     let Client { env, stream } = world.client().await;
     let (near, far) = tokio::io::duplex(1 << 20);
-    let ((mut from_client, mut to_client), (mut from_broker, mut to_broker)) =
-        (tokio::io::split(far), tokio::io::split(stream));
+    let (mut from_client, mut to_client) = tokio::io::split(far);
+    let (mut from_broker, mut to_broker) = tokio::io::split(stream);
     world.env.spawn(async move { tokio::io::copy(&mut from_broker, &mut to_client).await });
     world.env.spawn(async move {
         let mut piece = vec![0; 20_000];

@@ -10,7 +10,8 @@ async fn a_client_that_stalls_in_a_large_request_is_closed_only_when_others_wait
     world.env.sleep(Duration::from_secs(100)).await;
     assert_eq!(world.listener().open.value(), 1);
 
-    let (mut overdrawn, mut waiting) = (world.client().await, world.client().await);
+    let mut overdrawn = world.client().await;
+    let mut waiting = world.client().await;
     overdrawn.send(&[&b"park"[..], &[b' '; 300_000]].concat()).await;
     let echoed = async {
         waiting.send(&[&[0, 2][..], &[b' '; 300_000]].concat()).await;
@@ -24,7 +25,9 @@ async fn a_client_that_stalls_in_a_large_request_is_closed_only_when_others_wait
 async fn a_large_fetch_is_read_while_other_requests_hold_the_budget() {
     let world = world(NetworkLimits { in_flight_bytes_max: 100_000, ..limits() }).await;
     let padded = |start: &[u8]| [start, &[b' '; 200_000]].concat();
-    let (mut first, mut second, mut follower) = (world.client().await, world.client().await, world.client().await);
+    let mut first = world.client().await;
+    let mut second = world.client().await;
+    let mut follower = world.client().await;
     first.send(&padded(b"park")).await;
     let a_second = Duration::from_secs(1);
     assert!(world.env.timeout(a_second, second.send(&padded(b"park"))).await.is_none(), "the budget is used up");

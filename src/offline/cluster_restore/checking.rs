@@ -31,7 +31,8 @@ impl<'a> NeededObjects<'a> {
 }
 
 pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) -> Result<(), String> {
-    let (mut needed, reader) = (NeededObjects::default(), IndexReader::new(env, packs.clone()));
+    let mut needed = NeededObjects::default();
+    let reader = IndexReader::new(env, packs.clone());
     packs.visit(&mut |id, _| _ = needed.stored.insert(id)).await.map_err(|error| error.to_string())?;
     for ((_, id), log) in image.tier.logs() {
         log.runs.iter().for_each(|run| needed.add(image, id, run));

@@ -59,7 +59,9 @@ pub(super) fn restored_image(
     let unused = before.tier.logs().filter(|((kind, id), _)| *kind == RemoteKind::Draft || is_skipped(id.topic));
     records.extend(unused.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id }).into()));
     let placed = replay_records(ClusterImage::default(), &records).map_err(|misfit| misfit.to_string())?;
-    let (node, id, now_ms) = (plan.voter, plan.owner.token, plan.begun_ms);
+    let node = plan.voter;
+    let id = plan.owner.token;
+    let now_ms = plan.begun_ms;
     let recovery = Recovery { node, directories: Vec::new(), kraft_version, is_alone: false, id, now_ms };
     let recovered = recovery.image(&ClusterImage { index: before.index, ..placed })?;
     // The command has claimed the bucket, and the cluster begins a history of its own there.

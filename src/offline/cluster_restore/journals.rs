@@ -77,7 +77,8 @@ impl JournalState {
             is_past.then(|| GroupRecord::Offset(key, Some(OffsetValue { offset, leader_epoch: -1, ..value })).encode())
         };
         let of_share = |(key, (last, reach)): (SharePartitionKey, (ShareSnapshot, Offset))| {
-            let (end, snapshot_epoch) = (end_of(key.id()), last.snapshot_epoch.saturating_add(1));
+            let end = end_of(key.id());
+            let snapshot_epoch = last.snapshot_epoch.saturating_add(1);
             let start = last.start.min(end);
             let snapshot = ShareSnapshot { snapshot_epoch, start, batches: Vec::new(), complete_count: 0, ..last };
             (reach > end).then(|| ShareStateRecord::Snapshot(key, Some(snapshot)).encode())

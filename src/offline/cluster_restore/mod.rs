@@ -88,7 +88,8 @@ impl<'a> ClusterRestore<'a> {
         let next = newest.max(open.as_ref().map_or(0, |open| open.plan.owner.generation)).saturating_add(1);
         let (bytes, plan) = match joined(open, next, transfer.node(), choices, env.wall_ms())? {
             Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
-                let (begun, new) = (open.plan.owner.generation, format!("--generation {next}"));
+                let begun = open.plan.owner.generation;
+                let new = format!("--generation {next}");
                 return Err(format!(
                     "the restore point that you specified differs from the one that the unfinished restore (ID \
                      {begun}) uses. Use {new} to start a new restore"
@@ -112,7 +113,8 @@ impl<'a> ClusterRestore<'a> {
 
     /// What to ask the operator; `None` if another node has begun this restore.
     pub fn question(&self) -> Option<String> {
-        let (cluster, at) = (&self.image.cluster_id, timestamp_text(self.written_ms));
+        let cluster = &self.image.cluster_id;
+        let at = timestamp_text(self.written_ms);
         let question = format!(
             "This restores cluster {cluster} as of {at} and takes over its bucket. If the original cluster is still \
              running, it will lose write access to the bucket. Is the original cluster permanently lost?"
@@ -131,7 +133,8 @@ impl<'a> ClusterRestore<'a> {
 
     /// Takes the bucket and writes the directories. Returns the statement, and what to do next. It blocks its thread.
     pub async fn carry_out(mut self) -> Result<(RestoreStatement, String), String> {
-        let (cluster, bytes) = (self.image.cluster_id.to_string(), self.writing().bytes());
+        let cluster = self.image.cluster_id.to_string();
+        let bytes = self.writing().bytes();
         let targets = TargetDirs::take(self.env, self.transfer, UnfinishedMark::Import, (&cluster, bytes))?;
         if let Some(point) = &self.unstored
             && !self.plan.create(&self.packs, point).await?
@@ -157,7 +160,9 @@ impl<'a> ClusterRestore<'a> {
     }
 
     fn next_steps(&self, left: &BTreeSet<BrokerId>) -> String {
-        let (node, voter, config) = (self.transfer.node(), self.plan.voter, self.transfer.config);
+        let node = self.transfer.node();
+        let voter = self.plan.voter;
+        let config = self.transfer.config;
         let mut steps = vec![format!("Node {node} is restored. Start it with the same configuration.")];
         if !left.is_empty() {
             steps.push(format!("Run this command on the remaining nodes: {}.", id_list(left)));
@@ -272,8 +277,10 @@ fn new_plan(
     owner: TierOwner,
     begun_ms: i64,
 ) -> Result<RestorePlan, String> {
-    let (node, config) = (transfer.node(), transfer.config);
-    let (old, may_be_whole) = (old_brokers(image), config.is_alone() && config.has_role("broker"));
+    let node = transfer.node();
+    let config = transfer.config;
+    let old = old_brokers(image);
+    let may_be_whole = config.is_alone() && config.has_role("broker");
     let brokers = match choices.brokers.is_empty() {
         false => choices.brokers.clone(),
         true if !may_be_whole => old,
@@ -300,7 +307,9 @@ fn new_plan(
 }
 
 fn check_node(transfer: &Transfer<'_>, plan: &RestorePlan, image: &ClusterImage) -> Result<(), String> {
-    let (node, config, brokers) = (transfer.node(), transfer.config, id_list(&plan.brokers));
+    let node = transfer.node();
+    let config = transfer.config;
+    let brokers = id_list(&plan.brokers);
     if config.has_role("broker") != plan.brokers.contains(&node) || plan.brokers.is_empty() {
         let is = if config.has_role("broker") { "a" } else { "not a" };
         return Err(format!(

@@ -110,7 +110,8 @@ impl RestorePlan {
 
     /// Notes that `node` is done, and returns the nodes that are not.
     pub(super) async fn finish(&self, packs: &Packs, node: BrokerId) -> Result<BTreeSet<BrokerId>, String> {
-        let (bucket, generation) = (packs.bucket(), self.owner.generation);
+        let bucket = packs.bucket();
+        let generation = self.owner.generation;
         let name = name_of(generation, Some(node));
         bucket.put(&name, vec![Bytes::from_static(b"done\n")]).await.map_err(failed(&name))?;
         let objects = objects(packs).await?;
@@ -157,7 +158,8 @@ mod tests {
     #[test]
     fn a_node_joins_unasked_only_a_recent_restore_that_waits_for_it() {
         let ids = |ids: &[i32]| BTreeSet::from_iter(ids.iter().copied().map(BrokerId));
-        let (owner, voter) = (TierOwner::default(), BrokerId(1));
+        let owner = TierOwner::default();
+        let voter = BrokerId(1);
         let plan = RestorePlan {
             owner,
             begun_ms: 0,

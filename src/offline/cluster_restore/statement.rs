@@ -125,8 +125,10 @@ impl fmt::Display for RestoreStatement {
         let brokers = self.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         writeln!(f, "Restore of cluster {} to brokers {brokers} (restore ID {generation}).", printable(cluster_id))?;
         writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
-        let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
-        let (count, jobs) = (counted(topics.len(), "topic"), counted(self.orders, "job"));
+        let acls = counted(self.acls, "ACL");
+        let users = counted(self.scram_credentials, "SCRAM credential");
+        let count = counted(topics.len(), "topic");
+        let jobs = counted(self.orders, "job");
         writeln!(f, "  {count} with their IDs and settings, {acls}, {users}, {jobs} (erasure or encryption)")?;
         let (empty, found): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.source == "nothing");
         found.iter().try_for_each(|topic| writeln!(f, "  {topic}"))?;

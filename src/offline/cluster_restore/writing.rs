@@ -36,7 +36,8 @@ impl NodeWriting<'_> {
     }
 
     pub(super) async fn write(&self, targets: &TargetDirs) -> Result<(), String> {
-        let (keys, paths) = (key_settings(self.transfer.config), self.transfer.targets());
+        let keys = key_settings(self.transfer.config);
+        let paths = self.transfer.targets();
         let ring = keys.take_ring(&paths, paths.first().ok_or("log.dirs is empty")?).map_err(|it| it.to_string())?;
         let directories = targets.open(self.env, self.transfer.config, ring.as_ref())?;
         let loaded = self.load(&directories, ring.as_ref()).await;
@@ -68,7 +69,9 @@ impl NodeWriting<'_> {
             wanted.iter().for_each(|(topic, generation)| directory.log_keys().want(*topic, Some(*generation)));
         }
         let ends = image.tier.logs().filter_map(|((_, id), _)| Some((id, in_bucket(image, id)?.1.end)));
-        let (ends, progress, now_ms) = (&RestoredEnds::from_iter(ends), transfer.progress, plan.begun_ms);
+        let ends = &RestoredEnds::from_iter(ends);
+        let progress = transfer.progress;
+        let now_ms = plan.begun_ms;
         // Logs that start empty grow too, so each counts for something.
         let mut loads = vec![0; directories.len()];
         for (topic, id, epoch) in self.replicas() {
@@ -88,7 +91,9 @@ impl NodeWriting<'_> {
     }
 
     fn write_metadata(&self, targets: &TargetDirs, ring: Option<&KeyRing>) -> Result<(), String> {
-        let (node, config, home) = (self.transfer.node(), self.transfer.config, &targets.directories[0]);
+        let node = self.transfer.node();
+        let config = self.transfer.config;
+        let home = &targets.directories[0];
         home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
         let folder = home.path.join("metadata");
         let store = RocksMetaStore::open(&folder).and_then(|store| store.with_ring(ring)).map_err(at(&folder))?;

@@ -34,7 +34,8 @@ pub(super) fn forecast_of(
     settings: &TopicSettings,
     now_ms: WallMillis,
 ) -> Option<RetentionForecast> {
-    let (retention_ms, retention_bytes) = (settings.retention_ms, settings.retention_bytes);
+    let retention_ms = settings.retention_ms;
+    let retention_bytes = settings.retention_bytes;
     let rules = RetentionSettings { retention_ms, retention_bytes, delete: settings.cleanup_policy.delete };
     let (end, [by_time, by_size]) = forecast(log.chunks_from(log.log_start()), log.bytes(), &rules, now_ms)?;
     Some(RetentionForecast { offsets: log.log_start()..end, by_time, by_size })

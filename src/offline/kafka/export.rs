@@ -150,7 +150,8 @@ fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, Source
 }
 
 fn open_sources(paths: &[PathBuf], keys: &KeySettings) -> Result<Vec<SourceDir>, String> {
-    let (mut dirs, mut seen) = (Vec::<SourceDir>::new(), BTreeSet::new());
+    let mut dirs = Vec::<SourceDir>::new();
+    let mut seen = BTreeSet::new();
     let paths = directory::directories(paths)?;
     let rings = directory::rings(&paths, keys)?;
     for (path, ring) in paths.into_iter().zip(rings) {
@@ -192,7 +193,8 @@ fn write_logs(
     path: &Path,
 ) -> Result<(), String> {
     let config = transfer.config.with_dynamic(&source.settings.of(ResourceKind::Broker, ""), &BTreeMap::new());
-    let (mut starts, mut ends) = (Vec::new(), Vec::new());
+    let mut starts = Vec::new();
+    let mut ends = Vec::new();
     for topic in source.topics.iter() {
         let settings = config.topic(&source.settings.of(ResourceKind::Topic, &topic.name));
         let first = TopicIdPartition { topic: topic.id, partition: 0 };
@@ -215,7 +217,8 @@ fn write_logs(
 impl SourceDir {
     fn open(lock: LockedDir, ring: Option<KeyRing>) -> Result<SourceDir, String> {
         let identity = Identity::read(&lock.path)?.ok_or("meta.properties is missing")?;
-        let (records, mut findings) = (lock.path.join("records"), Vec::new());
+        let records = lock.path.join("records");
+        let mut findings = Vec::new();
         if !records.is_dir() {
             return Err("not an Ottla data directory (it has no records/ subdirectory)".into());
         }
@@ -234,7 +237,8 @@ impl SourceDir {
 
     /// The logs, without those that a move between directories has only begun.
     fn logs(&self) -> Result<Vec<SourceLog<'_>>, String> {
-        let (epochs, roles) = (self.rows(RowKind::Epochs, Epochs::decode)?, self.rows(RowKind::Role, LogRole::decode)?);
+        let epochs = self.rows(RowKind::Epochs, Epochs::decode)?;
+        let roles = self.rows(RowKind::Role, LogRole::decode)?;
         let mut states = self.rows(RowKind::Log, LogState::decode)?;
         states.retain(|number, _| !matches!(roles.get(number), Some(LogRole::Future { .. })));
         let log = |(number, state)| {

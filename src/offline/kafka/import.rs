@@ -75,7 +75,9 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
 
 /// Kafka's directories, and the folders with ZooKeeper's files.
 fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), String> {
-    let (mut dirs, mut zookeeper, mut seen) = (Vec::<KafkaDir>::new(), Vec::new(), BTreeSet::new());
+    let mut dirs = Vec::<KafkaDir>::new();
+    let mut zookeeper = Vec::new();
+    let mut seen = BTreeSet::new();
     for path in paths.iter().filter(|path| seen.insert(path.canonicalize().unwrap_or(path.to_path_buf()))) {
         if let Some(folder) = zookeeper_folder(path) {
             zookeeper.push(folder);
@@ -247,7 +249,8 @@ impl Import<'_> {
         let (target, bytes) = self.directories.iter_mut().min_by_key(|(_, bytes)| *bytes).ok_or("log.dirs is empty")?;
         let mut damage = Vec::new();
         while let Some(source) = &take_best(partition, &mut logs) {
-            let (progress, now_ms) = (self.transfer.progress, self.env.wall_ms());
+            let progress = self.transfer.progress;
+            let now_ms = self.env.wall_ms();
             match (LogImport { source, target, progress, now_ms, settings }).run(id).await {
                 Err(NotCopied::Target(why)) => return Err(at(&target.path)(why)),
                 Err(NotCopied::Source(why)) => damage.push(why),
@@ -280,7 +283,8 @@ impl Import<'_> {
     }
 
     fn write_metadata(mut self, targets: &TargetDirs) -> Result<TransferReport, String> {
-        let (node, config) = (self.transfer.node(), self.transfer.config);
+        let node = self.transfer.node();
+        let config = self.transfer.config;
         let knows = |kind: ResourceKind, key: &str, value: &str| match kind {
             ResourceKind::Topic => topic_row(key).is_some_and(|row| row.accepts(value)),
             // The settings of listeners and plugins have no rows.
@@ -309,7 +313,8 @@ impl Import<'_> {
         ]);
         let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
         let index = ImageIndex { next_offset: self.broker_epoch() + 1, ..self.source.index };
-        let (image, home) = (ClusterImage { index, ..image }, &targets.directories[0]);
+        let image = ClusterImage { index, ..image };
+        let home = &targets.directories[0];
         home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
         let folder = home.path.join("metadata");
         let store =

@@ -98,7 +98,8 @@ impl LogImport<'_> {
         }
         let SegmentReader { end, torn_bytes, .. } = reader;
         if source.dir.is_clean && end < source.recovery_point() {
-            let (folder, synced) = (source.folder.display(), source.recovery_point());
+            let folder = source.folder.display();
+            let synced = source.recovery_point();
             return Err(format!(
                 "records are missing from {folder}: the log ends at offset {end}, but its recovery point is {synced}"
             )
@@ -157,7 +158,10 @@ impl ImportedLog {
     /// Notes the next batches, and returns those that reach the log start. A batch whose leader epoch is missing or
     /// lower than the one before it, as old releases wrote some, gets that one; no CRC covers it.
     fn note(&mut self, batches: Bytes, log: &PartitionLog) -> Result<Bytes, ottla_records::BatchError> {
-        let (mut position, mut deleted_bytes, mut end, mut mended) = (0, 0, log.log_end(), None);
+        let mut position = 0;
+        let mut deleted_bytes = 0;
+        let mut end = log.log_end();
+        let mut mended = None;
         for batch in ottla_records::batches(batches.clone()) {
             let (header, _) = batch?;
             if header.leader_epoch < self.epoch {

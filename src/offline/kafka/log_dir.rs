@@ -66,7 +66,8 @@ pub(super) struct KafkaLog<'a> {
 
 impl KafkaDir {
     pub(super) fn open(path: &Path) -> Result<KafkaDir, String> {
-        let (shown, file) = (path.display(), path.join("meta.properties"));
+        let shown = path.display();
+        let file = path.join("meta.properties");
         if path.join(UNFINISHED_EXPORT).exists() {
             return Err(format!("{shown} contains an unfinished export. Run `ottla export` again"));
         }
@@ -120,7 +121,8 @@ impl KafkaDir {
             let Some((topic, Ok(partition))) = parts.map(|(topic, index)| (topic.to_owned(), index.parse())) else {
                 continue;
             };
-            let (is_future, topic_id) = (future.is_some(), topic_id_in(&folder)?);
+            let is_future = future.is_some();
+            let topic_id = topic_id_in(&folder)?;
             let bytes = segments_in(&folder)?.iter().map(|segment| segment.bytes).sum();
             logs.push(KafkaLog { dir: self, folder, topic, partition, topic_id, is_future, bytes });
         }

@@ -111,7 +111,8 @@ pub(super) fn write_snapshot(
     image: &ClusterImage,
     voter: Option<KraftVoter>,
 ) -> io::Result<()> {
-    let (folder, now_ms) = (path.join(METADATA_LOG), env.wall_ms());
+    let folder = path.join(METADATA_LOG);
+    let now_ms = env.wall_ms();
     let ImageIndex { controller_epoch: epoch, next_offset } = image.index;
     fs::create_dir(&folder)?;
     let out = BufWriter::new(File::create(folder.join(format!("{next_offset:020}-{epoch:010}.checkpoint")))?);
@@ -174,7 +175,10 @@ fn kraft_record(env: &Env, record: MetadataRecord) -> Option<KraftRecord> {
             ..PartitionRecord::default()
         }),
         MetadataRecord::Config { kind, name, key, value } => {
-            let (kind, name, key, value) = (kind.code() as i8, name.into(), key.into(), value.map(Arc::from));
+            let kind = kind.code() as i8;
+            let name = name.into();
+            let key = key.into();
+            let value = value.map(Arc::from);
             KraftRecord::Config(ConfigRecord { kind, name, key, value })
         }
         MetadataRecord::ProducerIds { next } if next > 0 => {
@@ -183,7 +187,8 @@ fn kraft_record(env: &Env, record: MetadataRecord) -> Option<KraftRecord> {
         MetadataRecord::ClientQuota { entity, key, value: Some(value) } => {
             let part =
                 |(kind, name): (&str, Option<&str>)| QuotaEntityPart { kind: kind.into(), name: name.map(Arc::from) };
-            let (entity, value) = (entity.parts().into_iter().map(part).collect(), value.0.to_bits() as i64);
+            let entity = entity.parts().into_iter().map(part).collect();
+            let value = value.0.to_bits() as i64;
             KraftRecord::ClientQuota(ClientQuotaRecord { entity, key: key.into(), value, is_removed: false })
         }
         MetadataRecord::AccessControl { acl, exists: true } => KraftRecord::Acl(AclRecord {

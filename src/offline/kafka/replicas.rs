@@ -76,7 +76,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     (operation, server): (&str, &str),
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
-    let (mut missing, mut without_leader) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut without_leader = Vec::new();
     for topic in source.topics.iter() {
         for (index, partition) in (0..).zip(&topic.partitions) {
             let is_of_leader = |log: &L| last_leader(partition).is_none_or(|id| id == log.node());

@@ -44,7 +44,9 @@ pub(super) struct SegmentReader<'a> {
 
 /// The segments in `folder`, in order, after a compaction that was interrupted is finished or given up.
 pub(super) fn segments_in(folder: &Path) -> Result<Vec<SegmentFile>, String> {
-    let (mut segments, mut swaps, mut first_cleaned) = (BTreeMap::new(), Vec::new(), Offset::MAX);
+    let mut segments = BTreeMap::new();
+    let mut swaps = Vec::new();
+    let mut first_cleaned = Offset::MAX;
     for (base, suffix, path) in numbered_files(folder)? {
         let segment = || fs::metadata(&path).map(|file| SegmentFile { base, path: path.clone(), bytes: file.len() });
         match suffix.as_str() {
@@ -93,7 +95,9 @@ impl<'a> SegmentReader<'a> {
         while let Some(segment) = self.segments.first() {
             self.end = self.end.max(segment.base);
             if self.position == segment.bytes {
-                (self.segments, self.file, self.position) = (&self.segments[1..], None, 0);
+                self.segments = &self.segments[1..];
+                self.file = None;
+                self.position = 0;
                 continue;
             }
             let mut window = self.window(segment).map_err(at(&segment.path))?;
@@ -104,7 +108,9 @@ impl<'a> SegmentReader<'a> {
                 return Ok(Some(window.into()));
             }
             if self.end < self.synced_to {
-                let (path, position, end) = (segment.path.display(), self.position, self.end);
+                let path = segment.path.display();
+                let position = self.position;
+                let end = self.end;
                 return Err(format!("{path} is corrupt at byte {position}, where offset {end} was expected"));
             }
             self.torn_bytes = self.segments.iter().map(|segment| segment.bytes).sum::<u64>() - self.position;
@@ -142,7 +148,9 @@ impl<'a> SegmentReader<'a> {
             if first < self.end || end <= first || !old_formats::check_entry(entry) {
                 break;
             }
-            (self.end, self.epoch, rest) = (end, epoch.or(self.epoch), after);
+            self.end = end;
+            self.epoch = epoch.or(self.epoch);
+            rest = after;
         }
         window.len() - rest.len()
     }

@@ -90,7 +90,8 @@ impl TargetDirs {
         let mut directories = Vec::new();
         for path in transfer.targets() {
             let mut locked = LockedDir::take(&path).map_err(NotTaken::why)?;
-            let (cluster_id, node_id) = (cluster_id.to_owned(), transfer.node().0);
+            let cluster_id = cluster_id.to_owned();
+            let node_id = transfer.node().0;
             locked.identity = Some(Identity { cluster_id, node_id, directory_id: env.random_uuid() });
             directories.push(locked);
         }
@@ -104,7 +105,8 @@ impl TargetDirs {
         }
         let room: Option<u64> = directories.iter().map(|it| Some(volume_space(&it.path)?.usable_bytes)).sum();
         if let Some(room) = room.filter(|room| *room < bytes) {
-            let (room, bytes) = (room / 1_000_000, bytes.div_ceil(1_000_000));
+            let room = room / 1_000_000;
+            let bytes = bytes.div_ceil(1_000_000);
             return Err(format!(
                 "log.dirs: not enough free space: {room} MB available, {bytes} MB required. Use a larger disk"
             ));

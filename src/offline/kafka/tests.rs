@@ -50,7 +50,8 @@ fn topic(name: &str, id: KafkaUuid) -> KraftRecord {
 }
 
 fn setting(kind: ResourceKind, name: &str, key: &str, value: &str) -> KraftRecord {
-    let (kind, value) = (kind.code() as i8, Some(value.into()));
+    let kind = kind.code() as i8;
+    let value = Some(value.into());
     KraftRecord::Config(ConfigRecord { kind, name: name.into(), key: key.into(), value })
 }
 
@@ -67,7 +68,8 @@ impl Cluster {
     /// Brokers 1 to 3 are in sync, and broker 1 leads in epoch 0, until `more` happens.
     fn new(more: Vec<KraftRecord>) -> Cluster {
         let cluster = Cluster(tempfile::tempdir().unwrap());
-        let (replicas, directories) = (vec![1, 2, 3], [1, 2, 3].map(directory_id).to_vec());
+        let replicas = vec![1, 2, 3];
+        let directories = [1, 2, 3].map(directory_id).to_vec();
         let partition = PartitionRecord {
             topic: ORDERS,
             isr: replicas.clone(),
@@ -88,7 +90,8 @@ impl Cluster {
     }
 
     fn dir(&self, dir: i32) -> PathBuf {
-        let (path, node) = (self.0.path().join(format!("kafka-{dir}")), if dir < 10 { dir } else { dir / 10 });
+        let path = self.0.path().join(format!("kafka-{dir}"));
+        let node = if dir < 10 { dir } else { dir / 10 };
         if fs::create_dir(&path).is_ok() {
             let text = format!("version=1\ncluster.id=c\nnode.id={node}\ndirectory.id={}\n", directory_id(dir));
             fs::write(path.join("meta.properties"), text).unwrap();
@@ -123,9 +126,11 @@ impl Cluster {
         let targets: Vec<String> = targets.iter().map(|name| self.path(name).display().to_string()).collect();
         let overrides = vec![("log.dirs".into(), targets.join(",")), ("node.id".into(), "1".into())];
         let config = &Config::load(Sources { overrides, ..Sources::default() }).unwrap().config;
-        let (endpoints, progress) = (vec![("CONTROLLER".into(), "localhost".into(), 1)], &TransferProgress::default());
+        let endpoints = vec![("CONTROLLER".into(), "localhost".into(), 1)];
+        let progress = &TransferProgress::default();
         let supported = [("metadata.version".into(), (7, 33))].into();
-        let (env, transfer) = (Env::real(), Transfer { sources, config, endpoints, supported, progress });
+        let env = Env::real();
+        let transfer = Transfer { sources, config, endpoints, supported, progress };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let outcome = if is_import { runtime.block_on(import(&env, &transfer)) } else { export(&env, &transfer) };
         env.join_threads(std::time::Duration::from_secs(60));
@@ -170,7 +175,8 @@ impl Cluster {
 
 fn entries(folder: &Path, synced_to: Offset) -> Result<Vec<u8>, String> {
     let segments = segments_in(folder)?;
-    let (mut reader, mut entries) = (SegmentReader::new(&segments, synced_to), Vec::new());
+    let mut reader = SegmentReader::new(&segments, synced_to);
+    let mut entries = Vec::new();
     while let Some(more) = reader.read()? {
         entries.extend_from_slice(&more);
     }
@@ -179,7 +185,9 @@ fn entries(folder: &Path, synced_to: Offset) -> Result<Vec<u8>, String> {
 
 #[test]
 fn a_tail_of_every_length_is_torn_above_the_recovery_point_and_damage_below() {
-    let (cluster, whole, torn) = (Cluster::new(vec![]), batch(0..2, 0), batch(2..5, 0));
+    let cluster = Cluster::new(vec![]);
+    let whole = batch(0..2, 0);
+    let torn = batch(2..5, 0);
     let folder = cluster.dir(1).join("orders-0");
     cluster.segment(1, 5, &[batch(5..6, 0)]);
     for (length, zeros) in (1..torn.len()).flat_map(|length| [(length, 0), (length, 4096)]) {
@@ -194,7 +202,8 @@ fn a_tail_of_every_length_is_torn_above_the_recovery_point_and_damage_below() {
 
 #[test]
 fn a_compaction_counts_once_all_its_files_are_swap_files() {
-    let (cluster, old) = (Cluster::new(vec![]), [batch(0..2, 0), batch(2..4, 0), batch(4..6, 0)]);
+    let cluster = Cluster::new(vec![]);
+    let old = [batch(0..2, 0), batch(2..4, 0), batch(4..6, 0)];
     let compacted = [batch(3..4, 0), old[2].clone()];
     old.iter().zip([0, 2, 4]).for_each(|(batch, base)| cluster.segment(1, base, std::slice::from_ref(batch)));
     let rename = |base: Offset, from: &str, to: &str| {
@@ -218,7 +227,8 @@ fn a_compaction_counts_once_all_its_files_are_swap_files() {
 #[test]
 fn of_replicas_that_diverge_the_one_is_taken_that_kafka_would_keep() {
     let cluster = Cluster::new(vec![elected(2, &[2, 3])]);
-    let (shared, new) = (batch(0..2, 0), [batch(2..3, 1), batch(3..4, 1)]);
+    let shared = batch(0..2, 0);
+    let new = [batch(2..3, 1), batch(3..4, 1)];
     cluster.segment(1, 0, &[shared.clone(), batch(2..9, 0)]);
     cluster.segment(2, 0, &[shared.clone(), new[0].clone()]);
     cluster.segment(3, 0, &[shared.clone(), batch(2..7, 0)]);
@@ -235,7 +245,8 @@ fn of_replicas_that_diverge_the_one_is_taken_that_kafka_would_keep() {
 
 #[test]
 fn a_damaged_replica_gives_way_to_another() {
-    let (cluster, sound) = (Cluster::new(vec![]), [batch(0..2, 0), batch(2..4, 0)]);
+    let cluster = Cluster::new(vec![]);
+    let sound = [batch(0..2, 0), batch(2..4, 0)];
     let mut damaged = sound[1].to_vec();
     damaged[70] ^= 1;
     cluster.stop_cleanly(1);
@@ -250,7 +261,8 @@ fn a_damaged_replica_gives_way_to_another() {
 
 #[test]
 fn a_future_log_counts_once_the_metadata_names_its_directory() {
-    let (future, log) = ("ord-0.0123456789abcdef0123456789abcdef-future", [batch(0..2, 0), batch(2..4, 0)]);
+    let future = "ord-0.0123456789abcdef0123456789abcdef-future";
+    let log = [batch(0..2, 0), batch(2..4, 0)];
     let cluster = Cluster::new(vec![]);
     cluster.write(11, future, (0, ".log"), &log[..1]);
     cluster.refuses(&[1, 11], "no in-sync replica");
@@ -288,7 +300,8 @@ fn a_deleted_topic_does_not_come_back_under_its_name() {
 #[test]
 fn a_metadata_transaction_counts_at_its_end() {
     let begin = || KraftRecord::BeginTransaction(EmptyRecord {});
-    let (end, abort) = (KraftRecord::EndTransaction(EmptyRecord {}), KraftRecord::AbortTransaction(EmptyRecord {}));
+    let end = KraftRecord::EndTransaction(EmptyRecord {});
+    let abort = KraftRecord::AbortTransaction(EmptyRecord {});
     let [ended, aborted, open] =
         [("ended", 7), ("aborted", 8), ("open", 9)].map(|(name, id)| topic(name, KafkaUuid(id)));
     let cluster = Cluster::new(vec![begin(), aborted, abort, begin(), ended, end, begin(), open]);
@@ -298,7 +311,8 @@ fn a_metadata_transaction_counts_at_its_end() {
 
 #[test]
 fn metadata_that_may_be_old_or_is_torn_is_reported() {
-    let (cluster, log) = (Cluster::new(vec![]), [batch(0..2, 0)]);
+    let cluster = Cluster::new(vec![]);
+    let log = [batch(0..2, 0)];
     let metadata = cluster.dir(1).join(METADATA_LOG);
     fs::write(metadata.join("quorum-state"), r#"{"currentVoters":[{"voterId":1},{"voterId":2},{"voterId":3}]}"#)
         .unwrap();
@@ -330,7 +344,8 @@ fn starts_gaps_ends_and_epochs_survive_both_ways() {
     let back = KafkaDir::open(&cluster.path("back")).unwrap();
     let read = read_metadata(&back, &mut Vec::new()).unwrap().unwrap();
     assert_eq!((read.image, read.voters), (exported, vec![BrokerId(1)]));
-    let (log, segments) = (back.logs(&mut Vec::new()).unwrap().remove(0), segments_in(&cluster.path("back/orders-0")));
+    let log = back.logs(&mut Vec::new()).unwrap().remove(0);
+    let segments = segments_in(&cluster.path("back/orders-0"));
     assert_eq!((log.start(segments.as_ref().unwrap()), log.end()), (3, Ok((2, far + 7))));
     assert_eq!(segments.unwrap().iter().map(|segment| segment.base).collect::<Vec<_>>(), [2, far]);
 }
@@ -404,7 +419,8 @@ fn a_topic_that_a_mirror_still_copies_is_not_exported() {
     let cluster = Cluster::new(vec![]);
     let image = read_metadata(&KafkaDir::open(&cluster.dir(1)).unwrap(), &mut Vec::new()).unwrap().unwrap().image;
     let with_note_of = |id: u128| {
-        let (name, value) = ("mirror.topic.orders".into(), Some(format!(r#"{{"id":{id}}}"#)));
+        let name = "mirror.topic.orders".into();
+        let value = Some(format!(r#"{{"id":{id}}}"#));
         image.replay(&[MetadataRecord::Config { kind: ResourceKind::Broker, name, key: "value".into(), value }])
     };
     assert!(refuse_mirroring(&with_note_of(ORDERS.0)).unwrap_err().contains("still replicating orders"));

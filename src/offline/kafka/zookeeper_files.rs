@@ -40,10 +40,12 @@ pub(super) fn zookeeper_folder(path: &Path) -> Option<PathBuf> {
 
 /// The znodes in the `folders` of one server.
 pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Result<Znodes, String> {
-    let (mut znodes, mut last) = (Znodes::new(), 0);
+    let mut znodes = Znodes::new();
+    let mut last = 0;
     for (zxid, path) in files(folders, "snapshot.")?.into_iter().rev() {
         if let Some(sound) = snapshot(&fs::read(&path).map_err(at(&path))?) {
-            (znodes, last) = (sound, zxid);
+            znodes = sound;
+            last = zxid;
             break;
         }
     }
@@ -80,7 +82,8 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
             let digits = path.file_name().and_then(|name| name.to_str()?.strip_prefix(prefix));
             let Some(zxid) = digits.and_then(|digits| i64::from_str_radix(digits, 16).ok()) else { continue };
             if let Some((_, other)) = files.first().filter(|(_, other)| !other.starts_with(folder)) {
-                let (other, path) = (other.display(), path.display());
+                let other = other.display();
+                let path = path.display();
                 return Err(format!(
                     "{other} and {path} belong to different ZooKeeper servers. Specify the directories of only one \
                      server. Choose a server that was running when Kafka was shut down, so that its data is current"
@@ -160,7 +163,8 @@ impl<'a> Jute<'a> {
     /// Reads a checksum, the transaction and a `B`. It stays in place if they are not sound.
     fn log_entry(&mut self) -> Option<Jute<'a>> {
         let mut rest = Jute(self.0);
-        let (checksum, entry) = (rest.i64()?, rest.buffer()?);
+        let checksum = rest.i64()?;
+        let entry = rest.buffer()?;
         if checksum != adler32(entry) || rest.take(1)? != b"B" {
             return None;
         }
@@ -170,7 +174,11 @@ impl<'a> Jute<'a> {
 
     /// Reads a `TxnHeader`, and returns the id and the type of its transaction.
     fn transaction_head(&mut self) -> Option<(i64, i32)> {
-        let (_session, _request, zxid, _time, kind) = (self.i64()?, self.i32()?, self.i64()?, self.i64()?, self.i32()?);
+        let _session = self.i64()?;
+        let _request = self.i32()?;
+        let zxid = self.i64()?;
+        let _time = self.i64()?;
+        let kind = self.i32()?;
         Some((zxid, kind))
     }
 

@@ -106,7 +106,8 @@ impl Chroot<'_> {
         self.records.push(MetadataRecord::Topic { id, name: name.to_owned() });
         for index in 0..znode["partitions"].as_object()?.len() as PartitionIndex {
             let of = |list: &str| brokers(&znode[list][index.to_string()]);
-            let (replicas, removing) = (of("partitions")?, of("removing_replicas").unwrap_or_default());
+            let replicas = of("partitions")?;
+            let removing = of("removing_replicas").unwrap_or_default();
             let mut registration =
                 PartitionRegistration { isr: replicas.clone(), replicas, removing, ..PartitionRegistration::default() };
             // A partition has no state until its first leader is elected.

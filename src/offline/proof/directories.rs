@@ -53,9 +53,11 @@ pub fn prove_directories(
     keys: &KeySettings,
     read_bytes: &AtomicU64,
 ) -> Result<Proof, String> {
-    let (paths, mut proof) = (directory::directories(paths)?, Proof::default());
+    let paths = directory::directories(paths)?;
+    let mut proof = Proof::default();
     let rings = directory::rings(&paths, keys).map_err(|why| format!("{why}. For a backup, add --key-ring FILE"))?;
-    let (mut names, mut unnamed) = (claim.names(), BTreeSet::new());
+    let mut names = claim.names();
+    let mut unnamed = BTreeSet::new();
     for (path, ring) in paths.iter().zip(&rings) {
         let _lock = directory::lock(path)?;
         // Metadata that cannot be read leaves topics unnamed, which widens the search.
@@ -89,7 +91,9 @@ impl<'a> DirectorySearch<'a> {
         path: &'a Path,
         ring: Option<&'a KeyRing>,
     ) -> Result<DirectorySearch<'a>, String> {
-        let (mut findings, mut logs, mut is_sound) = (Vec::new(), BTreeMap::new(), true);
+        let mut findings = Vec::new();
+        let mut logs = BTreeMap::new();
+        let mut is_sound = true;
         let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
         let scanned = frozen.scan(Family::State, keys::kind_range(RowKind::Log), &mut |row| {
             let log = keys::log_of(row.key).zip(LogState::decode(row.value).map(|state| state.id));
@@ -145,7 +149,8 @@ impl<'a> DirectorySearch<'a> {
         live: &mut BTreeSet<BatchMark>,
         proof: &mut Proof,
     ) -> Result<u64, String> {
-        let (relation, mut records) = (self.names.relation(id.topic), 0);
+        let relation = self.names.relation(id.topic);
+        let mut records = 0;
         self.visit_log(number, 0..Offset::MAX, &mut |header, stored| {
             live.insert(mark_of(header));
             match envelope::open(self.ring, id, stored) {

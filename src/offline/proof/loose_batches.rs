@@ -26,7 +26,8 @@ pub(super) fn visit_batches(
     visit: &mut dyn FnMut(&BatchHeader, Bytes),
 ) -> io::Result<()> {
     let file = File::open(path)?;
-    let (length, mut start) = (file.metadata()?.len(), 0);
+    let length = file.metadata()?.len();
+    let mut start = 0;
     let mut window = Vec::new();
     while length - start >= HEADER_BYTES as u64 {
         window.resize((length - start).min(WINDOW_BYTES as u64) as usize, 0);
@@ -68,7 +69,8 @@ mod tests {
     fn a_batch_is_found_wherever_it_lies() {
         let mut builder = BatchBuilder::new(1);
         builder.push(1, Some(b"key"), Some(&[2; 300]), &[]);
-        let (batch, file) = (stamp(builder.build(), 7, 0, Timestamps::Keep), tempfile::NamedTempFile::new().unwrap());
+        let batch = stamp(builder.build(), 7, 0, Timestamps::Keep);
+        let file = tempfile::NamedTempFile::new().unwrap();
         for before in [0, WINDOW_BYTES - 200, WINDOW_BYTES - HEADER_BYTES + 1, WINDOW_BYTES] {
             std::fs::write(&file, [&vec![0; before][..], &batch, &batch[..100], &batch].concat()).unwrap();
             let mut found = Vec::new();

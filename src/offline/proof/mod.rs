@@ -66,7 +66,8 @@ impl ErasureClaim {
             let mut hashes: Vec<u128> = job.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
             hashes.sort_unstable();
             let is_whole = hashes.len() == job.keys && job.ends.iter().zip(0..).all(|(it, at)| it.partition == at);
-            let (end, epoch) = (job.ends.iter().map(|it| it.end).max()?, job.ends.iter().map(|it| it.epoch).max()?);
+            let end = job.ends.iter().map(|it| it.end).max()?;
+            let epoch = job.ends.iter().map(|it| it.epoch).max()?;
             let widest = Erasure { order: job.id, salt: from_hex(&job.salt)?, hashes: hashes.into(), end, epoch };
             let up_to = |&JobEnd { end, epoch, .. }| Erasures::from_iter([Erasure { end, epoch, ..widest.clone() }]);
             let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);

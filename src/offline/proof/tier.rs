@@ -49,7 +49,8 @@ pub async fn prove_tier(
     }
     // The bucket has responded, so it is worth waiting for.
     let packs = Packs::new(env, packs.bucket().patient(), packs.keys().root().cloned());
-    let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
+    let keys = packs.keys().list().await.map_err(failed)?;
+    let mut objects = Vec::new();
     if let Some((_, name)) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
         return Err(format!(
             "{bucket}: cannot check packs/{name} for erased records, because Ottla does not recognize the object's name"
@@ -57,7 +58,8 @@ pub async fn prove_tier(
     }
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
     let findings = kept.map(|id| format!("{bucket} still contains key {id:016x}")).collect();
-    let (names, proof) = (topic_names(claim, &packs).await.map_err(failed)?, Proof { findings, ..Proof::default() });
+    let names = topic_names(claim, &packs).await.map_err(failed)?;
+    let proof = Proof { findings, ..Proof::default() };
     let mut search = PackProof { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
     total_bytes.fetch_add(objects.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
     objects.sort_unstable();

@@ -18,8 +18,11 @@ fn consumer(bytes_min: usize, bytes_max: usize) -> FetchParams {
 }
 
 fn from(offset: Offset) -> PartitionFetch {
-    let (leader_epoch, last_fetched_epoch, log_start) = (-1, -1, -1);
-    let (bytes_max, high_watermark) = (i32::MAX, Offset::MAX);
+    let leader_epoch = -1;
+    let last_fetched_epoch = -1;
+    let log_start = -1;
+    let bytes_max = i32::MAX;
+    let high_watermark = Offset::MAX;
     PartitionFetch { offset, bytes_max, leader_epoch, last_fetched_epoch, log_start, high_watermark, durable_end: None }
 }
 

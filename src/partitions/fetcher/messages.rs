@@ -148,7 +148,8 @@ pub(super) fn fetched(answer: FetchResponse) -> Result<Vec<(TopicIdPartition, Le
 
 fn fetched_partition(data: PartitionData) -> LeaderAnswer {
     let code = ErrorCode::from_code(data.error_code);
-    let (epoch, end_offset) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+    let epoch = data.diverging_epoch.epoch;
+    let end_offset = data.diverging_epoch.end_offset;
     if code.is_error() {
         LeaderAnswer::Refused(code)
     } else if epoch >= 0 && end_offset >= 0 {

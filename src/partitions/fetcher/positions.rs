@@ -168,7 +168,8 @@ mod tests {
             let mut cluster = TestCluster::new(1);
             cluster.elect(1, &[1, 2], &[1]);
             cluster.produce(1, 1).await.unwrap();
-            let (env, replication) = (&cluster.env, &cluster.replicas[1].replication);
+            let env = &cluster.env;
+            let replication = &cluster.replicas[1].replication;
             let directories = [1, 2].map(|id| data_dir(env, &MemoryDisk::new(), KafkaUuid(id)));
             let host = |partition: i32| {
                 let id = TopicIdPartition { partition, ..ID };
@@ -256,7 +257,8 @@ mod tests {
     async fn a_request_waits_for_a_fast_disk_only() {
         for (sync_time, waits) in [(Duration::from_micros(200), true), (Duration::from_millis(2), false)] {
             let mut follower = Follower::new(true).await;
-            let (partition, now) = (follower.assigned[&ID].0.clone(), follower.cluster.env.now());
+            let partition = follower.assigned[&ID].0.clone();
+            let now = follower.cluster.env.now();
             let at = follower.positions.session.position(ID).unwrap();
             for _ in 0..10 {
                 let write = crate::fetcher::truncation(&partition, at, |_| async { Ok(()) });

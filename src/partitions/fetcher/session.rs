@@ -70,7 +70,8 @@ impl FetchSessionHandler {
 
     /// The session's part of the next request.
     pub(super) fn reference(&self) -> SessionReference {
-        let (id, epoch) = (self.id, self.epoch);
+        let id = self.id;
+        let epoch = self.epoch;
         if epoch == FIRST_EPOCH {
             let named = self.wanted.iter().map(|(id, at)| (*id, *at)).collect();
             return SessionReference { id, epoch, named, forgotten: Vec::new() };
@@ -96,7 +97,8 @@ impl FetchSessionHandler {
 
     /// Makes the next request close the session and start a new one.
     pub(super) fn end(&mut self) {
-        (self.epoch, self.knows_durable_ends) = (FIRST_EPOCH, false);
+        self.epoch = FIRST_EPOCH;
+        self.knows_durable_ends = false;
     }
 }
 

@@ -108,7 +108,8 @@ impl FetcherTest {
 
     /// Starts the fetcher of broker 2 for what `leader` leads.
     fn fetch_from(&mut self, leader: i32) {
-        let (env, replication) = (self.cluster.env.clone(), self.cluster.replicas[1].replication.clone());
+        let env = self.cluster.env.clone();
+        let replication = self.cluster.replicas[1].replication.clone();
         let config = ottla_config::Config::load(ottla_config::Sources::default()).unwrap().config;
         let (assigned, assignments) = watch::channel(Arc::new(Assignment::default()));
         let partitions = Partitions::new(replication, Vec::new(), Vec::new());

@@ -222,10 +222,12 @@ impl Partition {
 
     /// Refuses a producer's batch that an append would refuse for its format or its size, and appends nothing.
     pub async fn check_format(self: &Arc<Self>, batch: &Bytes) -> Result<(), ProduceRefused> {
-        let (partition, batch) = (self.clone(), batch.clone());
+        let partition = self.clone();
+        let batch = batch.clone();
         let is_quick = BatchHeader::parse(&batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
         let check = move || {
-            let (now_ms, settings) = (partition.env.wall_ms(), partition.settings());
+            let now_ms = partition.env.wall_ms();
+            let settings = partition.settings();
             let rules = produce_rules((partition.topic(), partition.index()), &settings, now_ms);
             ottla_records::check_produced(&batch, &rules).map(drop)
         };
@@ -237,11 +239,13 @@ impl Partition {
     pub async fn append_restored(self: Arc<Self>, batches: Bytes, acks: Acks) -> Result<Produced, AppendRefused> {
         let partition = self.clone();
         let append = move || {
-            let (now_ms, settings) = (partition.env.wall_ms(), partition.settings());
+            let now_ms = partition.env.wall_ms();
+            let settings = partition.settings();
             let rules = produce_rules((partition.topic(), partition.index()), &settings, now_ms);
             let mut last = Err(ErrorCode::InvalidRecord.into());
             for restored in RestoredBatch::check(batches, rules.max_decoded_bytes).map_err(ProduceRefused::from)? {
-                let (checked, restored_at) = (Checked::as_is(restored.header), Some(restored.header.base_offset));
+                let checked = Checked::as_is(restored.header);
+                let restored_at = Some(restored.header.base_offset);
                 let chunk_ms_max = chunk_span(&settings);
                 let valid = ValidBatch { batch: restored.bytes, checked, now_ms, chunk_ms_max, restored_at };
                 last = Ok(partition.write(valid, Origin::Client, acks, Verified::Unchecked)?);
@@ -275,7 +279,8 @@ impl Partition {
         origin: Origin,
         decoded_bytes_max: usize,
     ) -> Result<ValidBatch, AppendRefused> {
-        let (now_ms, settings) = (self.env.wall_ms(), self.settings.load());
+        let now_ms = self.env.wall_ms();
+        let settings = self.settings.load();
         let (batch, checked) = match origin {
             Origin::Client => {
                 let mut rules = produce_rules((self.topic(), self.index()), &settings, now_ms);
@@ -300,7 +305,8 @@ impl Partition {
         verified: Verified,
     ) -> Result<Appended, AppendRefused> {
         let ValidBatch { batch, checked, now_ms, chunk_ms_max, restored_at } = valid;
-        let (count, bytes) = (u64::try_from(checked.header.records_count).unwrap_or(0), batch.len() as u64);
+        let count = u64::try_from(checked.header.records_count).unwrap_or(0);
+        let bytes = batch.len() as u64;
         let mut core = self.core.lock();
         let core = &mut *core;
         let epoch = self.check_append(core, origin, acks)?;
@@ -344,13 +350,16 @@ impl Partition {
     /// Appends the marker that ends a producer's transaction, as with acks=all. A marker that is in the log already is
     /// not repeated.
     pub fn append_marker(self: &Arc<Self>, marker: &TransactionMarker, origin: Origin) -> Result<Appended, ErrorCode> {
-        let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
+        let now_ms = self.env.wall_ms();
+        let chunk_ms_max = chunk_span(&self.settings.load());
         let mut core = self.core.lock();
         let core = &mut *core;
         let is_open = |log: &PartitionLog| log.producers().has_open_txn(marker.producer_id, marker.producer_epoch);
         if core.mirror != MirrorMode::Off && !core.log.as_ref().is_some_and(is_open) {
             // A transaction that has added this partition could write nothing to it, and must still be able to end.
-            let (end, append_time_ms, epoch) = (core.high_watermark, ottla_records::NO_TIMESTAMP, core.leading()?);
+            let end = core.high_watermark;
+            let append_time_ms = ottla_records::NO_TIMESTAMP;
+            let epoch = core.leading()?;
             return Ok(Appended { base_offset: end, end_offset: end, append_time_ms, duplicate: true, epoch });
         }
         let epoch = self.check_append(core, origin, Acks::All)?;
@@ -370,7 +379,9 @@ impl Partition {
         log: &PartitionLog,
         records: i64,
     ) -> impl FnOnce(Result<(), StorageFailure>) + Send + use<> {
-        let (partition, directory, end) = (self.clone(), log.directory(), log.log_end() + records);
+        let partition = self.clone();
+        let directory = log.directory();
+        let end = log.log_end() + records;
         move |outcome| partition.written(directory, Some(end), &outcome)
     }
 
@@ -429,7 +440,8 @@ impl Partition {
         acks: Acks,
         timeout: std::time::Duration,
     ) -> ottla_base::env::BoxFuture<'static, Result<(), ErrorCode>> {
-        let (partition, mut wait) = (self.clone(), self.begin_ack_wait(end, acks));
+        let partition = self.clone();
+        let mut wait = self.begin_ack_wait(end, acks);
         Box::pin(async move {
             partition.env.timeout(timeout, wait.wait(&partition)).await;
             wait.outcome(&partition).map(drop)

@@ -106,7 +106,8 @@ impl Partition {
         let held_from = self.held_from();
         let done = {
             let mut core = self.core.lock();
-            let (now_ms, until) = (self.env.wall_ms(), core.high_watermark.min(held_from));
+            let now_ms = self.env.wall_ms();
+            let until = core.high_watermark.min(held_from);
             let start = if core.tier.is_some() {
                 let Some(start) = core.local_retention_plan(&settings, now_ms) else { return };
                 tracing::debug!(

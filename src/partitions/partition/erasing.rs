@@ -69,7 +69,8 @@ impl Partition {
         if reached >= after && archived.iter().any(|job| job.id == core.lacked_job) {
             let loaded = archived.iter().filter_map(|job| job.erasure(self.id.partition));
             let all = loaded.chain(core.erasures.iter().cloned()).map(|erasure| (erasure.order, erasure));
-            (core.erasures, core.lacked_job) = (BTreeMap::from_iter(all).into_values().collect(), 0);
+            core.erasures = BTreeMap::from_iter(all).into_values().collect();
+            core.lacked_job = 0;
             core.wake_fetches();
         } else if core.lacked_job > 0 {
             self.replication.archive.ask_for(self.id.topic, reached);
@@ -90,7 +91,8 @@ impl Partition {
     /// Of a leader: the log end and the epoch that tell the records so far from all later ones.
     pub fn end_for_order(&self) -> Option<(Offset, LeaderEpoch)> {
         let core = self.core.lock();
-        let (log, own) = (core.log.as_ref()?, core.leading().ok()?);
+        let log = core.log.as_ref()?;
+        let own = core.leading().ok()?;
         // The batches of a mirror have the epochs of its source.
         Some((log.log_end(), if core.mirror == MirrorMode::Off { own } else { log.epochs().latest().unwrap_or(-1) }))
     }
@@ -103,8 +105,9 @@ impl Partition {
         steps: u32,
         pause: impl FnMut(u64) -> F,
     ) -> Result<RewriteTurn, String> {
-        let ((done, earlier_writes), directory, health) =
-            (DiskWrite::new(), self.directory(), &self.replication.health);
+        let (done, earlier_writes) = DiskWrite::new();
+        let directory = self.directory();
+        let health = &self.replication.health;
         let is_blocked = health.is_blocked(directory);
         let (erasures, log_version, _work) = {
             let core = &mut *self.core.lock();

@@ -21,7 +21,8 @@ use ottla_tier_format::{AbortedRange, RunHead};
 /// The offset right before the local start, if that is to be fetched back.
 pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
     let core = partition.settings.load().ottla_tier_fetch_back.then(|| partition.core.lock())?;
-    let (remote, local_start) = (core.remote()?, core.log.as_ref()?.log_start());
+    let remote = core.remote()?;
+    let local_start = core.log.as_ref()?.log_start();
     let floor = match core.role {
         Role::Leading(_) => remote.start,
         Role::Following(_) => core.tier.as_ref()?.leader_start?.max(remote.start),
@@ -33,7 +34,8 @@ pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
 impl Partition {
     /// The run with the next records to fetch back, unless an index lists it, and the local start.
     pub fn next_to_fetch_back(&self) -> Option<(Run, Offset)> {
-        let (offset, core) = (next_offset_to_fetch_back(self)?, self.core.lock());
+        let offset = next_offset_to_fetch_back(self)?;
+        let core = self.core.lock();
         let remote = core.remote()?;
         Some((*remote.runs.get(remote.index_of(offset)).filter(|run| run.from <= offset)?, offset + 1))
     }

@@ -165,7 +165,8 @@ impl Partition {
         let erasures = self.core.lock().erasures.clone();
         let batches = FollowerBatches::check(sent.batches, at.epoch)?.without(&erasures)?;
         let batches = if internal_topics::is_internal(&self.topic) { of_internal_topic(batches) } else { batches };
-        let (bytes, is_empty) = (batches.bytes(), batches.is_empty());
+        let bytes = batches.bytes();
+        let is_empty = batches.is_empty();
         let synced = {
             let mut core = self.core.lock();
             core.check_append_position(at)?;
@@ -178,7 +179,8 @@ impl Partition {
             let chunk_ms_max = chunk_span(&self.settings.load());
             let now_ms = self.env.wall_ms();
             let partition = self.clone();
-            let (end, directory) = (batches.end().unwrap_or(at.from), log.directory());
+            let end = batches.end().unwrap_or(at.from);
+            let directory = log.directory();
             let done = move |outcome| partition.written(directory, Some(end), &outcome);
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
             if !is_empty {
@@ -197,7 +199,8 @@ impl Partition {
         if !is_empty && self.is_throttled() {
             self.replication.quotas.follower.record(bytes, self.env.wall_ms() as u64);
         }
-        let (partition, log_start) = (self.clone(), sent.log_start);
+        let partition = self.clone();
+        let log_start = sent.log_start;
         Ok(async move {
             if let Some(synced) = synced.filter(|_| !sabotage::on(sabotage::FollowerAcksUnsynced)) {
                 synced.await.map_err(unsynced)?;
@@ -356,7 +359,8 @@ impl Partition {
         log.restart_with(offset, producers, done).map_err(|_| OFFLINE)?;
         core.replicas.iter_mut().for_each(|replicas| replicas.start_over(offset, self.now_ms()));
         core.durable_start = core.durable_start.min(offset);
-        (core.durable_end, core.from_memory_since) = (offset, Offset::MAX);
+        core.durable_end = offset;
+        core.from_memory_since = Offset::MAX;
         core.high_watermark = offset;
         core.interrupt_work();
         core.truncations_under_way += 1;
@@ -376,7 +380,8 @@ impl Partition {
             tracing::info!(partition = %self.name(), end, "truncating the log where it diverges from the leader");
         }
         core.replicas.iter_mut().for_each(|replicas| replicas.start_over(end, self.now_ms()));
-        (core.durable_end, core.from_memory_since) = (core.durable_end.min(end), Offset::MAX);
+        core.durable_end = core.durable_end.min(end);
+        core.from_memory_since = Offset::MAX;
         core.interrupt_work();
         core.truncations_under_way += 1;
         core.wake_fetches();
@@ -417,7 +422,8 @@ impl Core {
     fn position_behind(&self, leader: BrokerId) -> Option<FetchPosition> {
         let log = self.log.as_ref().filter(|_| !self.steps_aside())?;
         let Role::Following(epoch) = self.role else { return None };
-        let (from, skips_sync) = (log.log_end(), sabotage::on(sabotage::FollowerAcksUnsynced));
+        let from = log.log_end();
+        let skips_sync = sabotage::on(sabotage::FollowerAcksUnsynced);
         let durable_end = if skips_sync { from } else { self.acknowledged_end().min(from) };
         // The high watermark follows the leader's with the sync, so the leader need not send its own again.
         let heard = if durable_end < from { self.leader_high_watermark.min(from) } else { 0 };
@@ -434,7 +440,9 @@ impl Core {
 
     /// The same for the leader of a mirror, which follows its source.
     pub(super) fn mirror_position(&self) -> Option<FetchPosition> {
-        let (log, replicas, epoch) = (self.log.as_ref()?, self.replicas.as_ref()?, self.leading().ok()?);
+        let log = self.log.as_ref()?;
+        let replicas = self.replicas.as_ref()?;
+        let epoch = self.leading().ok()?;
         (self.mirror != MirrorMode::Off && self.truncations_under_way == 0).then(|| FetchPosition {
             leader: replicas.leader(),
             epoch,

@@ -101,7 +101,8 @@ impl Partition {
         let partition = self.clone();
         self.rejoin_tier(core, registration.recovering);
         let log = core.log.as_mut()?;
-        let (log_end, directory) = (log.log_end(), log.directory());
+        let log_end = log.log_end();
+        let directory = log.directory();
         // The epochs in the log of a mirror are those of its source.
         if core.mirror == MirrorMode::Off
             && !sabotage::on(sabotage::EpochNotBegun)
@@ -130,7 +131,9 @@ impl Partition {
         let committed = match replicas.is_only_replica() {
             true => core.acknowledged_end(),
             false => {
-                let (current, durable, end) = (core.high_watermark, core.acknowledged_end(), log.log_end());
+                let current = core.high_watermark;
+                let durable = core.acknowledged_end();
+                let end = log.log_end();
                 self.with_isr_rules(|rules| replicas.high_watermark(current, durable, end, rules))
             }
         };

@@ -31,7 +31,8 @@ impl LogMove {
     }
 
     pub(super) fn assign(&mut self, directory: KafkaUuid) {
-        (self.assigned, self.is_assigned) = (directory, true);
+        self.assigned = directory;
+        self.is_assigned = true;
     }
 
     /// True if no move is under way, and the log is complete in its directory.

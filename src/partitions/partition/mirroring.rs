@@ -40,7 +40,8 @@ pub(crate) enum MirrorStanding<'a> {
 /// The offsets that retention would delete from a mirror if it had these `settings`, as it will after its stop, and
 /// whether their age and the log's size are each a reason.
 pub fn retention_forecast(partition: &Partition, settings: &TopicSettings) -> Option<(Range<Offset>, [bool; 2])> {
-    let (retention_ms, retention_bytes) = (settings.retention_ms, settings.retention_bytes);
+    let retention_ms = settings.retention_ms;
+    let retention_bytes = settings.retention_bytes;
     let rules = RetentionSettings { retention_ms, retention_bytes, delete: settings.cleanup_policy.delete };
     let core = partition.core.lock();
     let log = core.log.as_ref()?;
@@ -95,7 +96,8 @@ impl Partition {
     /// Of a mirror's leader: where its log ended when it was elected, and the source's epoch at its end.
     pub fn mirrored_epoch(&self) -> Option<(Offset, LeaderEpoch)> {
         let core = self.core.lock();
-        let (log, replicas) = (core.log.as_ref()?, core.replicas.as_ref()?);
+        let log = core.log.as_ref()?;
+        let replicas = core.replicas.as_ref()?;
         let last = || log.epochs().epoch_of(core.high_watermark - 1).unwrap_or(-1);
         (core.mirror != MirrorMode::Off).then(|| (replicas.epoch_start(), last()))
     }
@@ -107,12 +109,14 @@ impl Partition {
         let erasures = self.core.lock().erasures.clone();
         let batches = FollowerBatches::check(sent, newest)?.without(&erasures)?;
         let (Some(end), bytes) = (batches.end(), batches.bytes()) else { return Ok(at.from) };
-        let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
+        let now_ms = self.env.wall_ms();
+        let chunk_ms_max = chunk_span(&self.settings.load());
         let core = &mut *self.core.lock();
         let is_there = |now: FetchPosition| (now.epoch, now.from) == (at.epoch, at.from) && core.erasures == erasures;
         let log = core.mirror_position().is_some_and(is_there).then_some(core.log.as_mut()).flatten();
         let log = log.ok_or(FollowerError::Outdated)?;
-        let (partition, directory) = (self.clone(), log.directory());
+        let partition = self.clone();
+        let directory = log.directory();
         let done = move |outcome| partition.written(directory, Some(end), &outcome);
         log.append_follower(batches, (core.high_watermark, now_ms, chunk_ms_max), done)?;
         core.note_append(at.from, false);
@@ -131,7 +135,8 @@ impl Partition {
         (noted, own): (PartitionStop, LeaderEpoch),
         given: &[Range<ProducerId>],
     ) -> Result<(), ErrorCode> {
-        let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
+        let now_ms = self.env.wall_ms();
+        let chunk_ms_max = chunk_span(&self.settings.load());
         let Some(log) = core.log.as_mut() else { return Ok(()) };
         let log_end = log.log_end();
         // A forced stop may have noted less than the log had. The epochs know better, until their start is deleted.

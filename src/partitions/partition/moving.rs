@@ -128,7 +128,8 @@ impl Partition {
             replication.queues.moving.add(partition.id);
         }
         let is_replacement_durable = replaced.is_some();
-        let (future, replaced) = (future.map(Box::new), replaced.map(Box::new));
+        let future = future.map(Box::new);
+        let replaced = replaced.map(Box::new);
         partition.core.lock().moving = LogMove { future, replaced, is_replacement_durable, ..LogMove::default() };
         partition
     }
@@ -136,7 +137,8 @@ impl Partition {
     /// The future log, if the partition is moving.
     pub fn future(&self) -> Option<FutureLog> {
         let core = self.core.lock();
-        let (log, future) = (core.log.as_ref()?, core.moving.future.as_ref()?);
+        let log = core.log.as_ref()?;
+        let future = core.moving.future.as_ref()?;
         let lag = log.log_end() - future.log_end();
         Some(FutureLog { directory: future.directory(), bytes: future.bytes(), lag })
     }
@@ -227,7 +229,8 @@ impl Partition {
         };
         if future.is_offline() {
             tracing::warn!(partition = %self.name(), "replica move aborted: the destination log directory is offline");
-            (moving.future, moving.has_mover) = (None, false);
+            moving.future = None;
+            moving.has_mover = false;
             let _ = log.settle(|_| {});
             return Ok(MoveStep::Nothing(MoveProgress::Ended));
         }
@@ -290,7 +293,8 @@ impl Partition {
     async fn copy_to_future(&self, read: CopyRead, from: Offset, log_version: u16) -> Result<MoveProgress, String> {
         let copied = self.env.blocking(move || IoClass::Reclaim.run(|| read.run())).await;
         let copied = copied.inspect_err(|_| self.suspect(from..from + 1)).map_err(|failure| failure.to_string())?;
-        let (bytes, span_ms_max) = (copied.bytes(), chunk_span(&self.settings.load()));
+        let bytes = copied.bytes();
+        let span_ms_max = chunk_span(&self.settings.load());
         let (done, write) = DiskWrite::new();
         {
             let mut core = self.core.lock();
@@ -327,17 +331,20 @@ impl Partition {
             let Some(rest) = log.rest(future.log_end()).filter(|_| is_ready) else {
                 return Ok(MoveProgress::Copied(0));
             };
-            let (bytes, durable_end) = (rest.bytes(), future.log_end());
+            let bytes = rest.bytes();
+            let durable_end = future.log_end();
             if !append_copied(future, log, rest, (span_ms_max, true), |_| {})? {
                 return Ok(MoveProgress::Copied(0));
             }
-            let (partition, end) = (self.clone(), future.log_end());
+            let partition = self.clone();
+            let end = future.log_end();
             let (done, write) = DiskWrite::after(move |outcome| partition.replacement_written(to, end, outcome));
             future.take_place_of(log, core.high_watermark, done).map_err(|failure| failure.0)?;
             core.moving.replaced = core.moving.future.take();
             // Until here it was the copy.
             core.moving.replaced.iter_mut().for_each(|future| std::mem::swap(log, future));
-            (core.moving.is_replacement_durable, core.moving.has_mover) = (false, false);
+            core.moving.is_replacement_durable = false;
+            core.moving.has_mover = false;
             // Only what the new disk has counts from now on. What was committed stays so: the old disk has it.
             core.durable_end = durable_end;
             core.interrupt_work();

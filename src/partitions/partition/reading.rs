@@ -237,7 +237,8 @@ impl Partition {
     /// The batches as they are stored, and the erasures that must still be applied to them.
     fn read_stored(&self, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
         loop {
-            let (directory, local_start) = (self.directory(), self.local_start_if_tiered());
+            let directory = self.directory();
+            let local_start = self.local_start_if_tiered();
             let (planned, hidden) = self.plan_read(ask)?;
             match planned {
                 Planned::Done(read) => return Ok((read, hidden)),
@@ -475,7 +476,8 @@ impl Core {
             Some(remote) if (remote.end..from).contains(&ask.from) => return Err(ErrorCode::KafkaStorageError),
             _ => {}
         }
-        let (bound, durable) = (offsets.bound(ask.isolation), self.durable_end);
+        let bound = offsets.bound(ask.isolation);
+        let durable = self.durable_end;
         let read_to = |up_to| log.read(from, up_to, ask.bytes_max, ask.at_least_one);
         let passes_disk = from < durable && durable < bound;
         match read_to(bound).or_else(|work| if passes_disk { read_to(durable) } else { Err(work) }) {

@@ -106,7 +106,8 @@ impl LogRepair {
 
     /// Puts the `batches` of another replica in the place of `extent`. False if they do not fit this log.
     pub(crate) async fn replace(&self, extent: &DamagedExtent, mut batches: Vec<Bytes>) -> Result<bool, String> {
-        let (extent, is_compacted) = (extent.clone(), self.partition.settings().cleanup_policy.compact);
+        let extent = extent.clone();
+        let is_compacted = self.partition.settings().cleanup_policy.compact;
         let erasures = self.partition.core.lock().erasures.clone();
         self.splice(move |log| {
             let is_usable = erasures.filter_all(&mut batches).is_ok() && log.accepts(&extent, &batches, is_compacted);
@@ -117,7 +118,8 @@ impl LogRepair {
 
     /// Gives up the records of `extent`.
     pub(crate) async fn skip(&self, extent: &DamagedExtent) -> Result<(), String> {
-        let (extent, now_ms) = (extent.clone(), self.partition.env.wall_ms());
+        let extent = extent.clone();
+        let now_ms = self.partition.env.wall_ms();
         self.splice(move |log| Ok(Some((extent.clone(), log.placeholders(&extent, now_ms)?)))).await.map(drop)
     }
 

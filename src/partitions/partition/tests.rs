@@ -339,7 +339,8 @@ fn from_memory(isr: &[i32]) -> TestCluster {
 #[tokio::test]
 async fn from_memory_a_record_is_committed_before_any_disk_has_it() {
     let cluster = from_memory(&[1, 2]);
-    let (leader, follower) = (cluster.partition(1), cluster.partition(2));
+    let leader = cluster.partition(1);
+    let follower = cluster.partition(2);
     leader.append(batch(2), Origin::Client, Acks::All).unwrap();
     let answer = |acks| leader.acknowledged((1, 2), acks, Duration::from_secs(60)).now_or_never();
     assert_eq!((answer(Acks::Leader), answer(Acks::All)), (Some(Ok(())), None));
@@ -376,7 +377,8 @@ async fn from_memory_a_batch_that_the_cache_refuses_is_news_once_it_is_on_disk()
     builder.push(1, None, Some(&vec![0; 2 << 20]), &[]);
     leader.append(builder.build(), Origin::Client, Acks::All).unwrap();
     leader.append(batch(1), Origin::Client, Acks::All).unwrap();
-    let (news, ask) = (crate::NewsList::new(None), read_request(0, Isolation::ReadUncommitted));
+    let news = crate::NewsList::new(None);
+    let ask = read_request(0, Isolation::ReadUncommitted);
     let _watch = leader.watch_for(&news, 0, ask.isolation);
     let early = leader.read_now(&ask).unwrap().unwrap();
     assert_eq!((early.offsets.high_watermark, early.batches.len()), (2, 0), "the second must not come first");

@@ -26,7 +26,8 @@ impl Partition {
     /// Adds to `read` what the tier has in memory for `ask`, and gives the erasures that must still be applied to it.
     pub(super) fn read_tier(&self, read: Read, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
-        let (now_ms, quota) = (self.env.wall_ms() as u64, &access.fetch_quota);
+        let now_ms = self.env.wall_ms() as u64;
+        let quota = &access.fetch_quota;
         quota.set_rate(access.config.load().broker().remote_log_manager_fetch_max_bytes_per_second);
         if quota.is_exceeded(now_ms) || (ask.bytes_max == 0 && !ask.at_least_one) {
             return Ok((read, Erasures::default()));
@@ -139,7 +140,8 @@ impl Partition {
         let Some(log) = image.tier.tiered(self.id).filter(has_offset) else { return TierRead::Pending };
         let partition = self.core.lock().tier.as_ref().map_or_else(Weak::new, |state| state.partition.clone());
         let wake = Arc::new(move || partition.upgrade().iter().for_each(|it| it.core.lock().wake_fetches()));
-        let (ReadRequest { from, bytes_max, at_least_one, .. }, indexes) = (*ask, indexes_of(&image.tier));
+        let ReadRequest { from, bytes_max, at_least_one, .. } = *ask;
+        let indexes = indexes_of(&image.tier);
         let reading = TierReading { id: self.id, log, from, up_to: up_to.min(log.end), bytes_max, at_least_one, wake };
         match indexes.span(self.id).filter(|span| from < span.to) {
             Some(_) => access.tier.read_indexed(indexes, &reading),
@@ -181,7 +183,8 @@ impl Partition {
         mut best: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, TierError> {
         let Some(remote) = image.tier.tiered(self.id) else { return Ok(best) };
-        let (indexes, listed) = (indexes_of(&image.tier), remote.runs.as_slice());
+        let indexes = indexes_of(&image.tier);
+        let listed = remote.runs.as_slice();
         if target == TimeTarget::Largest {
             best = self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await?;
         }

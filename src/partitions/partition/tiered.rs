@@ -46,7 +46,8 @@ pub fn missing_offsets(partition: &Partition) -> Option<Range<Offset>> {
 impl Partition {
     /// Takes this partition's part of the manifest from `image`, unless a newer image was here first.
     pub(crate) fn follow_manifest(self: &Arc<Self>, image: &ClusterImage) {
-        let (remote, version) = (image.tier.tiered(self.id), image.index.next_offset);
+        let remote = image.tier.tiered(self.id);
+        let version = image.index.next_offset;
         let is_tiered = remote.is_some() || self.settings.load().remote_storage_enable;
         let mut core = self.core.lock();
         if core.tier.as_ref().map_or(!is_tiered, |held| held.version > version) {
@@ -74,8 +75,11 @@ impl Partition {
     /// `None` unless the partition is tiered.
     pub fn tier_figures(&self) -> Option<TierFigures> {
         let core = self.core.lock();
-        let (state, log, log_start) = (core.tier.as_ref()?, core.log.as_ref()?, core.log_start());
-        let (tier_end, remote) = (core.tier_end(), state.remote.as_ref());
+        let state = core.tier.as_ref()?;
+        let log = core.log.as_ref()?;
+        let log_start = core.log_start();
+        let tier_end = core.tier_end();
+        let remote = state.remote.as_ref();
         let is_uploading = local_rules(&self.settings.load()).delete;
         let (lag_bytes, lag_chunks) = if is_uploading { pending(log, tier_end, log.log_end()) } else { (0, 0) };
         Some(TierFigures {
@@ -132,7 +136,8 @@ impl Partition {
         let Some(state) = core.tier.as_mut() else { return };
         let has_adopted = std::mem::replace(&mut state.has_awaited_manifest, state.awaits_manifest);
         let (Some(remote), Some(log)) = (core.remote(), &core.log) else { return };
-        let (end, own) = (remote.end, log.epochs().epoch_of(remote.end - 1));
+        let end = remote.end;
+        let own = log.epochs().epoch_of(remote.end - 1);
         let differs = own.zip(core.epoch_in_tier(end - 1)).is_some_and(|(own, tiered)| own != tiered);
         if log.log_end() < end || ((is_unclean || has_adopted) && differs) {
             let log_end = log.log_end();
@@ -214,7 +219,8 @@ impl Core {
 
     /// The new log start of a tiered leader, if retention over both tiers moves it. Each offset counts at most once.
     pub(super) fn total_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
-        let (log, end) = (self.log.as_ref().filter(|_| !self.awaits_manifest())?, self.tier_end());
+        let log = self.log.as_ref().filter(|_| !self.awaits_manifest())?;
+        let end = self.tier_end();
         // The keeper applies retention within the span.
         let span = self.span().map(|span| Chunk {
             base_offset: span.first.from,
@@ -231,7 +237,8 @@ impl Core {
         // How much of a chunk lies behind the end of the tier is not known, and too much would delete records early.
         let local =
             log.chunks_from(end).map(|it| Chunk { bytes: if it.base_offset < end { 0 } else { it.bytes }, ..it });
-        let (retention_ms, retention_bytes) = (settings.retention_ms, settings.retention_bytes);
+        let retention_ms = settings.retention_ms;
+        let retention_bytes = settings.retention_bytes;
         let rules = RetentionSettings { retention_ms, retention_bytes, delete: settings.cleanup_policy.delete };
         let chunks: Vec<Chunk> = span.into_iter().chain(runs).chain(local).collect();
         retention::plan(&chunks, &rules, now_ms, self.high_watermark, self.log_start())

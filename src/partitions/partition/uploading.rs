@@ -34,7 +34,8 @@ impl Partition {
     /// What a tiered leader wants changed in the manifest: a new log start by retention, or the end of its runs once
     /// every replica has fetched them back.
     pub fn tier_change(&self) -> Option<(LeaderEpoch, LogChange)> {
-        let (settings, core) = (self.settings(), self.core.lock());
+        let settings = self.settings();
+        let core = self.core.lock();
         let epoch = core.leading().ok().filter(|_| core.tier.is_some() && !core.awaits_manifest())?;
         if let Some(start) = core.total_retention_plan(&settings, self.env.wall_ms()) {
             tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
@@ -47,7 +48,9 @@ impl Partition {
 
     /// The records of a tiered leader that should go up now. The uploader calls it in each of its rounds.
     pub fn due_for_tier(&self) -> Option<UploadRange> {
-        let (settings, now_ms, mut core) = (self.settings(), self.env.wall_ms(), self.core.lock());
+        let settings = self.settings();
+        let now_ms = self.env.wall_ms();
+        let mut core = self.core.lock();
         core.tier.as_ref()?;
         let range = core.uploadable(&settings, now_ms);
         let is_wanted = |range: UploadRange| {
@@ -67,14 +70,16 @@ impl Partition {
     /// Notes that all that was due has gone up.
     pub fn note_uploaded(&self) {
         if let Some(state) = self.core.lock().tier.as_mut() {
-            (state.waiting_since_ms, state.due_since_ms) = (None, None);
+            state.waiting_since_ms = None;
+            state.due_since_ms = None;
         }
     }
 
     /// All of a leader's log that could be copied.
     pub fn stable_range(&self) -> Option<UploadRange> {
         let core = self.core.lock();
-        let (leader_epoch, log) = (core.leading().ok()?, core.log.as_ref()?);
+        let leader_epoch = core.leading().ok()?;
+        let log = core.log.as_ref()?;
         Some(UploadRange { leader_epoch, from: log.log_start(), to: core.stable_on_disk()?, bytes: log.bytes() })
     }
 
@@ -105,7 +110,8 @@ impl Partition {
         };
         let (before, work, hidden) = {
             let core = self.core.lock();
-            let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
+            let before = version(&core)?;
+            let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let would_skip = core.missing_offsets().is_some_and(|missing| from < missing.end);
             if core.moving.is_replacing() || core.lacked_job > 0 || would_skip {
                 return Err(ErrorCode::OffsetNotAvailable);
@@ -144,8 +150,10 @@ impl Core {
 
     /// What is not in the tier yet, and is not held back by a setting.
     fn uploadable(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<UploadRange> {
-        let (leader_epoch, log) = (self.leading().ok().filter(|_| local_rules(settings).delete)?, self.log.as_ref()?);
-        let (from, stable) = (self.tier_end(), self.stable_on_disk().filter(|_| self.missing_offsets().is_none())?);
+        let leader_epoch = self.leading().ok().filter(|_| local_rules(settings).delete)?;
+        let log = self.log.as_ref()?;
+        let from = self.tier_end();
+        let stable = self.stable_on_disk().filter(|_| self.missing_offsets().is_none())?;
         let to = match settings.copy_lag() {
             (0, _) | (_, 0) | (..0, ..0) => stable,
             (retention_ms, retention_bytes) => {

@@ -27,7 +27,8 @@ impl Partition {
     pub(crate) fn set_withdrawn(&self, cause: WithdrawalCause, is_withdrawn: bool) {
         let has_resumed = {
             let mut core = self.core.lock();
-            let (before, was_aside) = (core.withdrawals, core.withdrawals & STEPPED_ASIDE != 0);
+            let before = core.withdrawals;
+            let was_aside = core.withdrawals & STEPPED_ASIDE != 0;
             let causes = before & !STEPPED_ASIDE;
             core.withdrawals = if is_withdrawn { causes | cause as u8 } else { causes & !(cause as u8) };
             // A leader whose ISR has shrunk to itself serves again, although the cause remains.

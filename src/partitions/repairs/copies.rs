@@ -97,7 +97,9 @@ impl OtherReplicas {
         id: TopicIdPartition,
         offsets: Range<Offset>,
     ) -> Result<Vec<Bytes>, NoCopy> {
-        let (mut copy, mut bytes, mut next) = (Vec::new(), 0, offsets.start);
+        let mut copy = Vec::new();
+        let mut bytes = 0;
+        let mut next = offsets.start;
         while next < offsets.end {
             let (batches, _) = self.fetch(broker, id, next).await?;
             next = batches.last().ok_or(NoCopy::Incomplete)?.0.end;

@@ -45,7 +45,10 @@ async fn rescue_ends(
 ) -> Result<(), String> {
     for is_end in [true, false] {
         // A binary search for the longest readable part. It begins with one offset, which usually fails.
-        let (mut readable, mut unreadable, mut count, mut batches) = (0, live.end - live.start, 1, Vec::new());
+        let mut readable = 0;
+        let mut unreadable = live.end - live.start;
+        let mut count = 1;
+        let mut batches = Vec::new();
         while count < unreadable && count > readable {
             let part = if is_end { live.end - count..live.end } else { live.start..live.start + count };
             match others.copy(broker, repair.partition.id(), part).await {
@@ -64,7 +67,8 @@ async fn rescue_ends(
         let (front, back) = extent.split_at(cut);
         let (rescued, rest) = if is_end { (back, front) } else { (front, back) };
         if repair.replace(&rescued, batches).await? {
-            (*live, *extent) = (rest.offsets.start.max(live.start)..rest.offsets.end, rest);
+            *live = rest.offsets.start.max(live.start)..rest.offsets.end;
+            *extent = rest;
         }
     }
     Ok(())

@@ -43,7 +43,8 @@ impl DeliveryLimits {
     /// many as fit. One of them may be what breaks the consumers, so fewer travel together each time, and the last
     /// attempt is made with one alone.
     pub(super) fn suspects_max(&self, count: i16, together: i64) -> Option<i64> {
-        let (count, limit) = (i64::from(count), i64::from(self.deliveries_max));
+        let count = i64::from(count);
+        let limit = i64::from(self.deliveries_max);
         let suspicious_from = ((limit + 1) / 2).max(2);
         if count < suspicious_from {
             return None;

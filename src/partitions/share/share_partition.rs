@@ -123,7 +123,8 @@ impl SharePartition {
     /// What an earlier leader has delivered without an answer counts as available. `written_start` is the start that
     /// the coordinator has. `None` if the batches contradict each other.
     pub fn load(start: Offset, batches: &[DeliveryBatch], written_start: Offset) -> Option<SharePartition> {
-        let (mut records, mut end) = (Spans::default(), start);
+        let mut records = Spans::default();
+        let mut end = start;
         for batch in batches {
             if batch.first < end || batch.last < batch.first {
                 return None;
@@ -304,7 +305,8 @@ impl SharePartition {
                 return Err(ErrorCode::InvalidRecordState);
             }
         }
-        let (change, mut has_change) = (self.last_change + 1, false);
+        let change = self.last_change + 1;
+        let mut has_change = false;
         for (first, last, says) in relevant {
             has_change |= says != AcknowledgeType::Renew;
             self.records.change(first, last, |known| {
@@ -319,7 +321,8 @@ impl SharePartition {
                         return Some(known);
                     }
                 };
-                (known.next, known.reason) = (Some((change, next)), reason);
+                known.next = Some((change, next));
+                known.reason = reason;
                 Some(known)
             });
         }
@@ -357,8 +360,10 @@ impl SharePartition {
     /// Returns how many records are free now, or given up. With `waits_from_ms`, their back-off begins.
     fn free(&mut self, limits: &DeliveryLimits, waits_from_ms: Option<u64>, ends: impl Fn(&RecordLock) -> bool) -> i64 {
         let is_freed = |known: &Tracked| known.next.is_none() && known.lock.as_ref().is_some_and(&ends);
-        let (freed, unwritten) = (self.ranges(is_freed), Some(self.writes));
-        let (mut count, backoff) = (0, self.backoff.rule);
+        let freed = self.ranges(is_freed);
+        let unwritten = Some(self.writes);
+        let mut count = 0;
+        let backoff = self.backoff.rule;
         for (first, last) in freed {
             let mut is_free = true;
             self.records.change(first, last, |known| {
@@ -418,7 +423,8 @@ impl SharePartition {
     pub fn written(&mut self, has_succeeded: bool, limits: &DeliveryLimits, now_ms: u64) -> ChangeId {
         let Some((change, start)) = self.writing.take() else { return 0 };
         for (first, last) in self.ranges(|known| known.next.is_some_and(|(id, _)| id <= change)) {
-            let (mut given_up, backoff) = (None, self.backoff.rule);
+            let mut given_up = None;
+            let backoff = self.backoff.rule;
             self.records.change(first, last, |known| {
                 let known = known?;
                 Some(match known.next {
@@ -479,7 +485,8 @@ impl SharePartition {
     pub fn follow_log_start(&mut self, log_start: Offset) {
         if log_start > self.start {
             self.records.cut_before(log_start);
-            (self.start, self.end) = (log_start, self.end.max(log_start));
+            self.start = log_start;
+            self.end = self.end.max(log_start);
             self.move_start();
         }
     }

@@ -56,7 +56,8 @@ fn what_stays_keeps_its_place_and_its_time_in_every_codec() {
         let old = batch(codec, &all);
         let new = anew(cleaned(&old, HORIZON, &[101, 102]));
         assert_eq!(read(&new), read(&old)[1..3]);
-        let (before, after) = (BatchHeader::parse(&old).unwrap(), BatchHeader::parse(&new).unwrap());
+        let before = BatchHeader::parse(&old).unwrap();
+        let after = BatchHeader::parse(&new).unwrap();
         assert_eq!((after.base_timestamp, after.max_timestamp, after.records_count), (1010, 1020, 2));
         let kept = |header: &BatchHeader| BatchHeader {
             batch_length: 0,

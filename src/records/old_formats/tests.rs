@@ -78,7 +78,8 @@ fn records_are_those_that_kafkas_consumer_read() {
 
 #[test]
 fn an_entry_becomes_one_batch_with_its_codec_and_last_offset() {
-    let (entries, headers) = (entries(MIXED), headers(upgraded(MIXED).unwrap()));
+    let entries = entries(MIXED);
+    let headers = headers(upgraded(MIXED).unwrap());
     assert_eq!(entries.len(), headers.len());
     let mut seen = Vec::new();
     for (old, header) in entries.iter().zip(&headers).filter(|(entry, _)| entry[layout::MAGIC] < 2) {

@@ -41,7 +41,9 @@ pub(super) async fn create(mut call: V2Call) -> V2Answer {
     }
     may_consume(&call)?;
     let body = call.body().await?;
-    let (instances, caller, group) = (&call.proxy.instances, &call.request.caller, &call.parameters[0]);
+    let instances = &call.proxy.instances;
+    let caller = &call.request.caller;
+    let group = &call.parameters[0];
     let fields = BodyFields::of(&body, SETTINGS)?;
     let name = match fields.text("id")?.or(fields.text("name")?) {
         Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => name.to_owned(),
@@ -73,7 +75,8 @@ pub(super) async fn delete(call: V2Call) -> V2Answer {
 }
 
 pub(super) async fn subscribe(mut call: V2Call) -> V2Answer {
-    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let instance = instance_of(&call)?;
+    let body = call.body().await?;
     // A short pattern can take long to compile.
     let memory = call.request.caller.memory();
     let (interest, bytes) = memory.compute(move || smallest_interest(&body)).await?;
@@ -101,7 +104,8 @@ pub(super) async fn unsubscribe(call: V2Call) -> V2Answer {
 }
 
 pub(super) async fn assign(mut call: V2Call) -> V2Answer {
-    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let instance = instance_of(&call)?;
+    let body = call.body().await?;
     let partitions = fields::partitions(&body)?;
     if partitions.len() > LISTED_MAX {
         return Err(WebError::new(422, format!("partitions must not have more than {LISTED_MAX} entries")));
@@ -136,7 +140,8 @@ async fn turn_of(call: &V2Call) -> Result<InstanceTurn, WebError> {
 }
 
 fn key_of(call: &V2Call) -> InstanceKey {
-    let (group, name) = (call.parameters[0].clone(), call.parameters[1].clone());
+    let group = call.parameters[0].clone();
+    let name = call.parameters[1].clone();
     InstanceKey { principal: Arc::clone(call.request.caller.owner()), group, name }
 }
 

@@ -46,7 +46,8 @@ pub(super) async fn topics(call: V2Call) -> V2Answer {
 }
 
 pub(super) async fn topic(call: V2Call) -> V2Answer {
-    let (partitions, name) = (partitions_of(&call).await?, &call.parameters[0]);
+    let partitions = partitions_of(&call).await?;
+    let name = &call.parameters[0];
     let settings =
         call.request.caller.client().topic_settings(std::slice::from_ref(name)).await.map_err(kafka_error)?;
     let configs: BTreeMap<_, _> = settings.into_values().flatten().map(|it| (it.name, it.value)).collect();
@@ -65,7 +66,8 @@ pub(super) async fn partition(call: V2Call) -> V2Answer {
 
 pub(super) async fn offsets(call: V2Call) -> V2Answer {
     let name = PartitionName::new(&call.parameters[0], partition_in_path(&call).await?.partition);
-    let (client, mut ends) = (call.request.caller.client(), BTreeMap::new());
+    let client = call.request.caller.client();
+    let mut ends = BTreeMap::new();
     for (field, time) in [("beginning_offset", -2), ("end_offset", -1)] {
         for found in client.offsets_at(&BTreeMap::from([(name.clone(), time)]), Visible::Everything).await.into_values()
         {

@@ -20,7 +20,8 @@ const OFFSET_FIELDS: &[&str] = &["topic", "partition", "offset", "metadata"];
 
 /// The body names the last offsets that were dealt with, so the next ones are committed.
 pub(super) async fn commit(mut call: V2Call) -> V2Answer {
-    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let instance = instance_of(&call)?;
+    let body = call.body().await?;
     let position = |entry: &BodyFields<'_>| {
         let offset = entry.natural::<i64>("offset")?.saturating_add(1);
         let metadata = entry.text("metadata")?.unwrap_or_default().to_owned();
@@ -36,7 +37,8 @@ pub(super) async fn commit(mut call: V2Call) -> V2Answer {
 }
 
 pub(super) async fn committed(mut call: V2Call) -> V2Answer {
-    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let instance = instance_of(&call)?;
+    let body = call.body().await?;
     if body == Json::Null {
         return Err(WebError::new(40402, "No partitions specified: the request body must list the partitions."));
     }
@@ -53,7 +55,8 @@ pub(super) async fn committed(mut call: V2Call) -> V2Answer {
 }
 
 pub(super) async fn seek(mut call: V2Call) -> V2Answer {
-    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let instance = instance_of(&call)?;
+    let body = call.body().await?;
     let fields = BodyFields::of(&body, &["offsets", "timestamps"])?;
     if body == Json::Null {
         return Err(fields.wrong("offsets", "be specified unless the timestamps field is set"));
@@ -103,7 +106,8 @@ pub(super) fn instance_error(error: ClientError) -> WebError {
 
 /// An empty list stands for all assigned partitions.
 async fn seek_all(mut call: V2Call, target: SeekTarget) -> V2Answer {
-    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let instance = instance_of(&call)?;
+    let body = call.body().await?;
     let names = fields::partitions(&body)?;
     let turn = instance.turn(&call.proxy.env).await?;
     let names = if names.is_empty() { turn.consumer.assignment() } else { names };

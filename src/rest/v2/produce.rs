@@ -50,8 +50,10 @@ struct V2Offset {
 type SchemaPair = [Option<FoundSchema>; 2];
 
 pub(super) async fn produce(mut call: V2Call) -> V2Answer {
-    let (format, partition) = (format_of(call.request.content_type())?, call.partition()?);
-    let (proxy, topic) = (&call.proxy, &call.parameters[0]);
+    let format = format_of(call.request.content_type())?;
+    let partition = call.partition()?;
+    let proxy = &call.proxy;
+    let topic = &call.parameters[0];
     check_topic_name(topic).map_err(|why| WebError::new(40002, format!("Topic name is invalid: {why}")))?;
     call.request.body.require_write(&call.request.caller, topic);
     let body = call.request.body.whole(json_cost).await?;
@@ -148,7 +150,8 @@ async fn encode_by_schemas(
     let registry = call.proxy.registry.on_behalf_of(&call.request.caller);
     let records = registry.work(move |worker| {
         records_of(&body, partition, |record, name| {
-            let (data, is_key) = (record.get(name), name == "key");
+            let data = record.get(name);
+            let is_key = name == "key";
             let Some(schema) = &shared[usize::from(!is_key)] else {
                 let message = || format!("Request includes {name}s but does not include {name} schema");
                 return data.map_or(Ok(None), |_| Err(WebError::new(if is_key { 42201 } else { 42202 }, message())));
@@ -171,7 +174,8 @@ async fn schema_of(
     part: &str,
 ) -> Result<Option<FoundSchema>, WebError> {
     let subject = &format!("{}-{part}", call.parameters[0]);
-    let (id_field, text_field) = (format!("{part}_schema_id"), format!("{part}_schema"));
+    let id_field = format!("{part}_schema_id");
+    let text_field = format!("{part}_schema");
     let (field, wanted) = match (fields.number(&id_field)?, fields.text(&text_field)?) {
         (Some(id), _) => (&id_field, WantedSchema::Id { id, subject }),
         (None, Some(text)) => (&text_field, WantedSchema::Text { subject, schema_type, text }),

@@ -60,7 +60,8 @@ pub(super) async fn read(call: V2Call) -> V2Answer {
             "HTTP 405 Method Not Allowed: HEAD is not supported, because fetching advances the consumer's position",
         ));
     }
-    let (instance, query) = (instance_of(&call)?, &call.request.query);
+    let instance = instance_of(&call)?;
+    let query = &call.request.query;
     let habits = instance.habits;
     let content_type = content_type(&call, habits.format)?;
     let positive = |name| Ok::<_, WebError>(query.number(name)?.filter(|number| *number > 0).map(|it| it as u64));
@@ -96,13 +97,17 @@ fn content_type(call: &V2Call, format: EmbeddedFormat) -> Result<&'static str, W
 }
 
 async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds) -> Result<RecordsBody, WebError> {
-    let (env, instances, mut body) = (&call.proxy.env, &call.proxy.instances, RecordsBody::default());
+    let env = &call.proxy.env;
+    let instances = &call.proxy.instances;
+    let mut body = RecordsBody::default();
     let Some(turn) = env.timeout(bounds.deadline - env.now(), instance.turn(env)).await else { return Ok(body) };
     let mut turn = turn?;
     if turn.consumer.interest().is_none() && turn.consumer.assignment().is_empty() {
         return Err(illegal_state("the instance has neither a subscription nor an assignment"));
     }
-    let (mut reading, mut count, mut data_bytes) = (turn.consumer.read(), 0, 0);
+    let mut reading = turn.consumer.read();
+    let mut count = 0;
+    let mut data_bytes = 0;
     loop {
         if !reading.wait(bounds.deadline).await.map_err(instance_error)? {
             break;
@@ -146,7 +151,8 @@ async fn take(
     while taken.as_ref().is_err_and(|error| error.code() == ErrorCode::MessageTooLarge)
         && record_bytes_max < RECORD_BYTES_MAX
     {
-        (record_bytes_max, *memory) = (RECORD_BYTES_MAX.min(2 * record_bytes_max), None);
+        record_bytes_max = RECORD_BYTES_MAX.min(2 * record_bytes_max);
+        *memory = None;
         match call.request.caller.memory().reserve(RECORD_COPIES * record_bytes_max).await {
             Err(error) if error.status == 413 => break,
             reserved => *memory = Some(reserved?),
@@ -163,9 +169,12 @@ async fn render(
     reading: &mut ConsumerReading<'_>,
     records: Vec<ConsumedRecord>,
 ) -> (RenderedRecords, bool) {
-    let (records, format) = (Arc::new(records), bounds.habits.format);
-    let (mut schemas, mut topics) = (RecordSchemas::new(), BTreeSet::new());
-    let (mut ready, mut failure) = (0, None);
+    let records = Arc::new(records);
+    let format = bounds.habits.format;
+    let mut schemas = RecordSchemas::new();
+    let mut topics = BTreeSet::new();
+    let mut ready = 0;
+    let mut failure = None;
     for record in records.iter() {
         failure = prepare(call, bounds, record, &mut topics, &mut schemas).await.err();
         if failure.is_some() {
@@ -176,7 +185,8 @@ async fn render(
     let shared = Arc::clone(&records);
     let mut rendered = match format {
         EmbeddedFormat::Schema(_) => {
-            let (env, end) = (call.proxy.env.clone(), bounds.deadline + SCHEMA_GRACE);
+            let env = call.proxy.env.clone();
+            let end = bounds.deadline + SCHEMA_GRACE;
             let is_late = move || env.now() >= end;
             let registry = call.proxy.registry.on_behalf_of(&call.request.caller);
             let job = registry.work(move |it| rendering::by_schemas(&shared[..ready], &schemas, it, is_late));
@@ -204,7 +214,8 @@ async fn room_to_parse(
 ) -> (usize, Result<Option<FairPermit>, WebError>) {
     let is_large = |record: &ConsumedRecord| format == EmbeddedFormat::Json && record.data_bytes() > SMALL_RECORD_BYTES;
     let Some(first_large) = records.iter().position(is_large) else { return (records.len(), Ok(None)) };
-    let (memory, shared) = (call.request.caller.memory(), Arc::clone(records));
+    let memory = call.request.caller.memory();
+    let shared = Arc::clone(records);
     let cost_of = |record: &ConsumedRecord| record.key.iter().chain(&record.value).map(|it| json_tree_cost(it)).sum();
     let costs: Vec<usize> = memory.compute(move || shared.iter().map(cost_of).collect()).await;
     if let Ok(room) = memory.reserve_within(costs.iter().copied().max().unwrap_or(0), Duration::ZERO).await {
@@ -223,7 +234,9 @@ async fn prepare<'r>(
     topics: &mut BTreeSet<&'r str>,
     schemas: &mut RecordSchemas,
 ) -> Result<(), WebError> {
-    let (topic, caller, env) = (&record.source.topic, &call.request.caller, &call.proxy.env);
+    let topic = &record.source.topic;
+    let caller = &call.request.caller;
+    let env = &call.proxy.env;
     if topics.insert(topic) && !caller.may(Operation::Read, ResourceType::Topic, topic) {
         return Err(WebError::new(40301, format!("Not authorized to access topics: [{topic}]")));
     }

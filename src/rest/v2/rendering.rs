@@ -102,7 +102,8 @@ fn render(
 ) -> RenderedRecords {
     let RenderedRecords { mut text, mut count, mut failure } = RenderedRecords::default();
     while count < records.len() && text.len() < TEXT_BYTES_MAX && (count == 0 || !is_late()) {
-        let (record, start) = (&records[count], text.len());
+        let record = &records[count];
+        let start = text.len();
         text.push_str(",{\"topic\":");
         write_string(&record.source.topic, &mut text);
         let written = PARTS.into_iter().try_for_each(|part| {

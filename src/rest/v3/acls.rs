@@ -142,7 +142,8 @@ fn acl(call: &ClusterCall, acl: &Acl) -> ResourceJson {
 
 /// The values of [`FIELDS`].
 fn values(Acl { pattern, rule }: &Acl) -> [&str; 7] {
-    let (resource_type, pattern_type) = (pattern.resource_type.name(), pattern.pattern_type.name());
+    let resource_type = pattern.resource_type.name();
+    let pattern_type = pattern.pattern_type.name();
     [
         resource_type,
         &pattern.name,

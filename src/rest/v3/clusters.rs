@@ -36,7 +36,8 @@ pub(super) async fn live_broker(call: &ClusterCall) -> Result<BrokerDescription,
 }
 
 async fn cluster(call: &ClusterCall) -> Result<ResourceJson, WebError> {
-    let (link, controller) = (&call.cluster, call.client.describe_cluster().await.map_err(refused)?.controller);
+    let link = &call.cluster;
+    let controller = call.client.describe_cluster().await.map_err(refused)?.controller;
     Ok(call
         .resource(CLUSTER, link)
         .link("controller", controller.map(|id| link.broker(id).url))

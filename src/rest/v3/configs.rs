@@ -78,7 +78,8 @@ pub(super) async fn set(mut call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn reset(call: ClusterCall) -> CallOutcome {
-    let (of, reset) = (owner(&call).await?, [ConfigChange { name: call.name("name").to_owned(), value: None }]);
+    let of = owner(&call).await?;
+    let reset = [ConfigChange { name: call.name("name").to_owned(), value: None }];
     check_names(&call, &of, &reset).await?;
     call.client.alter_configs(&of, &reset, false).await.map_err(refused)?;
     Ok(WebResponse::empty(204))
@@ -88,7 +89,8 @@ pub(super) async fn alter(mut call: ClusterCall) -> CallOutcome {
     let mut fields = call.fields(&["data", "validate_only"]).await?;
     let mut changes = Vec::new();
     for mut entry in fields.required("data", |fields, name| fields.objects(name, &["name", "value", "operation"]))? {
-        let (name, value) = (entry.required("name", ObjectFields::text)?, entry.text("value")?);
+        let name = entry.required("name", ObjectFields::text)?;
+        let value = entry.text("value")?;
         changes.push(match entry.choice("operation", &["SET", "DELETE"], |name| name)? {
             Some("DELETE") => ConfigChange { name, value: None },
             _ => setting(name, value)?,
@@ -157,7 +159,8 @@ fn naming(call: &ClusterCall, of: &ConfigResource) -> (&'static str, ResourceLin
 }
 
 fn config(call: &ClusterCall, of: &ConfigResource, config: &ConfigDescription) -> ResourceJson {
-    let ((kind, link, noun), effective) = (naming(call, of), &config.effective);
+    let (kind, link, noun) = naming(call, of);
+    let effective = &config.effective;
     let synonyms = config.synonyms.iter();
     let synonyms =
         synonyms.map(|it| SynonymJson { name: &it.name, value: it.value.as_deref(), source: it.source.name() });

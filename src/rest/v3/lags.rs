@@ -40,7 +40,8 @@ pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
 pub(super) async fn summarize(call: ClusterCall) -> CallOutcome {
     let group = named_group(&call).await?;
     let lags = lags(&call, &group, None).await?;
-    let (worst, link) = (lags.first().ok_or_else(not_found)?, group_link(&call));
+    let worst = lags.first().ok_or_else(not_found)?;
+    let link = group_link(&call);
     let (consumer_id, instance_id, client_id) = worst.consumer();
     let consumer = worst.member.map_or_else(|| link.below("consumers"), |member| link.one("consumer", &member.id).url);
     let summary = call

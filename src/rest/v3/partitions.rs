@@ -33,7 +33,8 @@ pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
-    let (topic, index) = (call.name("topic"), call.number("partition")?);
+    let topic = call.name("topic");
+    let index = call.number("partition")?;
     if let Some(other) = call.request.query.get("offset_type").filter(|given| *given != BOTH_ENDS) {
         return Err(bad_request(format_args!("offset_type:{other} is invalid")));
     }
@@ -50,13 +51,15 @@ pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn list_replicas(call: ClusterCall) -> CallOutcome {
-    let (topic, found) = (call.name("topic"), named_partition(&call).await?);
+    let topic = call.name("topic");
+    let found = named_partition(&call).await?;
     let list = ResourceList::new(REPLICA, &call.cluster.partition(topic, found.index).below("replicas"));
     Ok(list.answer(found.replicas.iter().map(|broker| replica(&call, topic, &found, *broker))))
 }
 
 pub(super) async fn describe_replica(call: ClusterCall) -> CallOutcome {
-    let (broker, found) = (BrokerId(call.number("broker")?), named_partition(&call).await?);
+    let broker = BrokerId(call.number("broker")?);
+    let found = named_partition(&call).await?;
     if !found.replicas.contains(&broker) {
         return Err(not_found());
     }
@@ -89,7 +92,8 @@ pub(super) async fn list_reassignments(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn describe_reassignment(call: ClusterCall) -> CallOutcome {
-    let (topic, index) = (call.name("topic"), call.number("partition")?);
+    let topic = call.name("topic");
+    let index = call.number("partition")?;
     let ongoing = call.client.reassignments().await.map_err(refused)?.remove(topic).unwrap_or_default();
     let found = ongoing.iter().find(|it| it.partition_index == index).ok_or_else(not_found)?;
     Ok(reassignment(&call, topic, found, "reassignment").answer())
@@ -97,7 +101,8 @@ pub(super) async fn describe_reassignment(call: ClusterCall) -> CallOutcome {
 
 /// The partition of the path.
 async fn named_partition(call: &ClusterCall) -> Result<PartitionDescription, WebError> {
-    let (topic, index) = (call.name("topic"), call.number("partition")?);
+    let topic = call.name("topic");
+    let index = call.number("partition")?;
     let missing = || WebError::new(404, format!("Partition {index} of topic {topic} could not be found."));
     call.topic(false).await?.partition(index).cloned().ok_or_else(missing)
 }

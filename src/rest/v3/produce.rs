@@ -87,13 +87,17 @@ struct BatchOutcomes<'a> {
 
 pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
     call.check_content_type()?;
-    let (target, request) = (target(&mut call)?, call.request);
+    let target = target(&mut call)?;
+    let request = call.request;
     if request.header("transfer-encoding").is_none() && request.header("content-length").is_none_or(|it| it == "0") {
         return Err(WebError { code: 422, ..empty_body() });
     }
-    let (env, awaits_consent) = (target.proxy.env.clone(), request.header("expect").is_some());
+    let env = target.proxy.env.clone();
+    let awaits_consent = request.header("expect").is_some();
     let has_length = request.header("content-length").is_some();
-    let (deadline, splitter, window) = (env.now() + STREAM_DURATION_MAX, Default::default(), Default::default());
+    let deadline = env.now() + STREAM_DURATION_MAX;
+    let splitter = Default::default();
+    let window = Default::default();
     let window_bytes = (env.memory().http.size() / 1024).min(WINDOW_BYTES_MAX);
     let mut feed = RecordFeed { env, body: request.body, deadline, window_bytes, splitter, window };
     // The first read sends "100 Continue", which must come before the status.
@@ -122,14 +126,16 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
 /// Stores records without beginning the response, while they keep arriving and memory is ample. A proxy such as nginx
 /// stops sending a body when its response begins. Returns the answers, and whether these are the last.
 async fn hold_answers(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
-    let (env, mut held, mut bytes) = (&target.proxy.env, Vec::new(), 0);
+    let env = &target.proxy.env;
+    let mut held = Vec::new();
+    let mut bytes = 0;
     let pool = &env.memory().http;
     while bytes < pool.size() / 8 && pool.try_take(target.caller.owner(), pool.size() / 16).is_some() {
         if env.timeout(SENDER_PAUSE_MAX, feed.await_record()).await.is_none() {
             break;
         }
-        let ((answers, has_ended), mut permit) =
-            (answer_window(target, feed).await, pool.empty_permit(target.caller.owner()));
+        let (answers, has_ended) = answer_window(target, feed).await;
+        let mut permit = pool.empty_permit(target.caller.owner());
         permit.force(answers.len());
         bytes += answers.len();
         held.push((answers, permit));
@@ -185,7 +191,8 @@ impl RecordFeed {
     }
 
     async fn read_piece(&mut self) -> Result<(), WebError> {
-        let (pending, most) = (self.splitter.pending_bytes(), self.body.bytes_max());
+        let pending = self.splitter.pending_bytes();
+        let most = self.body.bytes_max();
         self.body.hold(pending).await.map_err(|error| match error.status {
             413 if pending > most => {
                 bad_request(format_args!("a record is larger than {most} bytes (ottla.http.request.bytes.max)"))
@@ -206,7 +213,8 @@ impl RecordFeed {
     }
 
     fn linger(self) {
-        let (env, mut body) = (self.env.clone(), self.body);
+        let env = self.env.clone();
+        let mut body = self.body;
         self.env
             .spawn(async move { env.timeout(LINGER, async { while let Ok(Some(_)) = body.chunk().await {} }).await });
     }
@@ -260,12 +268,14 @@ async fn answer_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes,
 }
 
 async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, bool) {
-    let (bytes, room) = (window.text.len(), admit(target, &window).await);
+    let bytes = window.text.len();
+    let room = admit(target, &window).await;
     let (inputs, end) = match &room {
         Ok(_) => compute(&target.caller, bytes, move || window.read()).await,
         Err(error) => (Vec::new(), Some(Err(error.clone()))),
     };
-    let (has_ended, mut answers) = (end.is_some(), Vec::new());
+    let has_ended = end.is_some();
+    let mut answers = Vec::new();
     for outcome in target.store(inputs, bytes).await.into_iter().chain(end.and_then(Result::err).map(Err)) {
         match outcome {
             Ok(receipt) => write_json(&mut answers, &StreamSuccess { error_code: 200, receipt }),
@@ -300,7 +310,8 @@ fn read_batch(body: Json) -> Result<(Vec<String>, Vec<RecordInput>), WebError> {
         ));
     }
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    let (mut ids, mut inputs) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut inputs = Vec::new();
     for mut entry in entries {
         match entry.take("id") {
             Some(Json::String(id)) if (1..=80).contains(&id.len()) && id.bytes().all(is_legal) => ids.push(id),

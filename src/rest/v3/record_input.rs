@@ -156,7 +156,8 @@ fn subject(part: &'static str, fields: &mut ObjectFields) -> Result<SubjectChoic
 
 /// `type` and `schema` go together: a schema that is registered has its type.
 fn schema(schema_type: Option<SchemaType>, fields: &mut ObjectFields) -> Result<SchemaSource, WebError> {
-    let (id, version) = (fields.number("schema_id")?, fields.number("schema_version")?);
+    let id = fields.number("schema_id")?;
+    let version = fields.number("schema_version")?;
     match (schema_type, fields.long_text("schema")?, id, version) {
         (Some(schema_type), Some(text), None, None) => Ok(SchemaSource::Text(schema_type, text)),
         (None, None, Some(id), None) => Ok(SchemaSource::Id(id)),

@@ -78,7 +78,8 @@ impl ProduceTarget {
             true => compute(&self.caller, bytes, move || encode_all(inputs, &schemas, None)).await,
             false => registry.work(move |worker| encode_all(inputs, &schemas, Some(worker))).await,
         };
-        let (mut records, mut outcomes) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut outcomes = Vec::new();
         for outcome in encoded {
             outcomes.push(outcome.map(|(record, parts)| {
                 records.push(record);
@@ -116,7 +117,9 @@ impl ProduceTarget {
     }
 
     async fn find_schema(&self, choice: &SchemaChoice) -> Result<FoundSchema, WebError> {
-        let (registry, caller, topic) = (&self.proxy.registry, &self.caller, &self.topic);
+        let registry = &self.proxy.registry;
+        let caller = &self.caller;
+        let topic = &self.topic;
         let subject = &match &choice.subject {
             SubjectChoice::Named(subject) => subject.clone(),
             SubjectChoice::TopicName(part) => format!("{topic}-{part}"),
@@ -148,8 +151,9 @@ impl ProduceTarget {
     }
 
     fn receipt(&self, stored: StoredRecord, [key, value]: [Option<PartReceipt>; 2]) -> RecordReceipt<'_> {
-        let (cluster_id, topic_name, timestamp) =
-            (&self.proxy.cluster_id, &self.topic, timestamp_text(stored.timestamp_ms));
+        let cluster_id = &self.proxy.cluster_id;
+        let topic_name = &self.topic;
+        let timestamp = timestamp_text(stored.timestamp_ms);
         RecordReceipt {
             cluster_id,
             topic_name,
@@ -175,7 +179,8 @@ fn encode_all(
     };
     let record = |input: Result<RecordInput, WebError>| {
         let RecordInput { partition, headers, timestamp_ms, parts: [key, value] } = input?;
-        let ((key, of_key), (value, of_value)) = (encode(key)?, encode(value)?);
+        let (key, of_key) = encode(key)?;
+        let (value, of_value) = encode(value)?;
         Ok((ProxyRecord { partition, key, value, headers, timestamp_ms }, [of_key, of_value]))
     };
     inputs.into_iter().map(record).collect()

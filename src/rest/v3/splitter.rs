@@ -97,7 +97,8 @@ mod tests {
     /// The texts are the same however the stream is cut.
     fn check(stream: &str, expected: &[&str], rest: Option<&str>) {
         for size in 1..=stream.len() {
-            let (mut splitter, mut texts) = (JsonSplitter::default(), Vec::new());
+            let mut splitter = JsonSplitter::default();
+            let mut texts = Vec::new();
             for piece in stream.as_bytes().chunks(size) {
                 splitter.push(piece);
                 texts.extend(std::iter::from_fn(|| splitter.next_text()));

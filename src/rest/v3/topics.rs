@@ -40,7 +40,8 @@ pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
 
 pub(super) async fn create(mut call: ClusterCall) -> CallOutcome {
     let mut fields = call.fields(PLAN_FIELDS).await?;
-    let (plan, validate_only) = (plan(&mut fields)?, fields.flag("validate_only")?.unwrap_or(false));
+    let plan = plan(&mut fields)?;
+    let validate_only = fields.flag("validate_only")?.unwrap_or(false);
     let told = call.client.propose_topic(&plan, validate_only).await.map_err(refused)?;
     let size = told.unwrap_or_else(|| planned_size(&plan));
     if !validate_only {
@@ -74,7 +75,8 @@ fn asks_for_operations(call: &ClusterCall) -> bool {
 
 /// Waits until this node counts as many partitions as `is_seen` expects, or cannot tell.
 async fn await_change(call: &ClusterCall, topic: &str, is_seen: impl Fn(i32) -> bool) {
-    let (names, mut backoff) = ([topic], CATCHING_UP.begin(&call.proxy.env));
+    let names = [topic];
+    let mut backoff = CATCHING_UP.begin(&call.proxy.env);
     while let Ok(found) = call.client.describe_topics(Some(&names), false).await {
         if is_seen(found.first().map_or(0, |topic| topic_size(topic).partitions)) || !backoff.wait().await {
             return;
@@ -86,7 +88,8 @@ fn plan(fields: &mut ObjectFields) -> Result<TopicPlan, WebError> {
     let name = fields.required("topic_name", ObjectFields::text)?;
     let invalid = |why| WebError::new(42206, format!("Payload error. Invalid topic name. topic_name: {why}"));
     check_topic_name(&name).map_err(invalid)?;
-    let (partitions, replicas) = (fields.number("partitions_count")?, fields.number("replication_factor")?);
+    let partitions = fields.number("partitions_count")?;
+    let replicas = fields.number("replication_factor")?;
     let rule = "must map consecutive partition numbers, starting at 0, to arrays of broker IDs";
     let assignment = fields.read("replicas_assignments", rule, assignment)?.unwrap_or_default();
     let mut settings = Vec::new();

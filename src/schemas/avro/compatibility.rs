@@ -100,7 +100,8 @@ impl AvroComparison<'_> {
     }
 
     fn judge(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
-        let (ours, theirs) = (&self.reader[reader], &self.writer[writer]);
+        let ours = &self.reader[reader];
+        let theirs = &self.writer[writer];
         let mut fits = self.is_named_alike(ours, theirs)?
             || self.mismatch("NAME_MISMATCH", Some("name"), |path| {
                 let more = format!("expected: {}", clipped(theirs.label()));
@@ -145,7 +146,9 @@ impl AvroComparison<'_> {
     }
 
     fn some_branch(&mut self, branches: &[AvroId], writer: AvroId) -> Result<bool, SchemaError> {
-        let (ours, theirs, is_wide) = (self.reader, &self.writer[writer], branches.len() > BRANCHES_SEARCHED_MAX);
+        let ours = self.reader;
+        let theirs = &self.writer[writer];
+        let is_wide = branches.len() > BRANCHES_SEARCHED_MAX;
         for &branch in branches {
             if (!is_wide || self.is_named_alike(&ours[branch], theirs)?) && self.tries(branch, writer)? {
                 return Ok(true);

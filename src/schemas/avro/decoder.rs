@@ -27,7 +27,8 @@ pub(super) fn decode(
     out: &mut String,
     budget: &mut WorkBudget,
 ) -> Result<(), SchemaError> {
-    let (start, text_bytes_max) = (out.len(), TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE * payload.len());
+    let start = out.len();
+    let text_bytes_max = TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE * payload.len();
     let mut decoder = AvroDecoder { types, logical, rest: payload, out, start, text_bytes_max, paid_bytes: 0, budget };
     let result = match types[types.root].kind {
         // Confluent's serializers write a record that is nothing but bytes without their length.
@@ -108,10 +109,12 @@ impl<'a> AvroDecoder<'a> {
 
     /// Names the branch only if the value alone could be read as another one.
     fn plain_branch(&mut self, branches: &[AvroId], chosen: AvroId, depth: usize) -> Result<(), SchemaError> {
-        let (types, start) = (self.types, self.out.len());
+        let types = self.types;
+        let start = self.out.len();
         self.value(chosen, depth + 1)?;
         let text = &self.out[start..];
-        let (shape, key) = (JsonShape::of_text(text), text.strip_prefix("{\""));
+        let shape = JsonShape::of_text(text);
+        let key = text.strip_prefix("{\"");
         let is_rival = |id: &AvroId| {
             let is_named =
                 key.and_then(|key| key.strip_prefix(types[*id].label())).is_some_and(|rest| rest.starts_with('"'));

@@ -42,7 +42,8 @@ pub(super) fn check_all(types: &AvroTypes, budget: &mut WorkBudget) -> Result<()
         for field in &record.fields {
             let Some(default) = &field.default else { continue };
             if !fits(types, field.type_id, default, budget)? {
-                let (value, wanted) = (default.to_string(), types[field.type_id].label());
+                let value = default.to_string();
+                let wanted = types[field.type_id].label();
                 let [name, value, wanted, record] = [&field.name, &value, wanted, node.label()].map(clipped);
                 return Err(SchemaError(format!(
                     "Invalid default for field {name}: {value} not a {wanted} (in record type {record})"

@@ -45,7 +45,8 @@ impl<'a> AvroEncoder<'a> {
         self.budget.spend(1)?;
         let underlying = self.underlying(id, value)?;
         let value = underlying.as_ref().unwrap_or(value);
-        let (node, is_exact) = (&self.types[id], matches!(self.input, AvroInput::Exact));
+        let node = &self.types[id];
+        let is_exact = matches!(self.input, AvroInput::Exact);
         let misfit = || SchemaError(format!("Expected {}. Got {}", clipped(node.label()), excerpt(value)));
         match (&node.kind, value) {
             (AvroKind::Null, Json::Null) => {}

@@ -106,10 +106,8 @@ impl AvroTemporal {
         match self {
             AvroTemporal::Date => Some(seconds / DAY_SECONDS),
             AvroTemporal::TimeOfDay(units) | AvroTemporal::Instant(units) | AvroTemporal::LocalTimestamp(units) => {
-                let (unit_nanos, all_nanos) = (
-                    i128::from(SECOND_NANOS / units),
-                    i128::from(seconds) * i128::from(SECOND_NANOS) + i128::from(nanos),
-                );
+                let unit_nanos = i128::from(SECOND_NANOS / units);
+                let all_nanos = i128::from(seconds) * i128::from(SECOND_NANOS) + i128::from(nanos);
                 (all_nanos % unit_nanos == 0).then(|| (all_nanos / unit_nanos).try_into().ok())?
             }
         }

@@ -119,7 +119,8 @@ impl AvroCodec {
         out: &mut String,
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
-        let (types, mut payload) = (&self.schema.0, Vec::new());
+        let types = &self.schema.0;
+        let mut payload = Vec::new();
         if !matches!(types[types.root].kind, AvroKind::Bytes) {
             let mut encoder = AvroEncoder::new(types, AvroInput::Readable(&self.logical), &mut payload, budget);
             encoder.example(types.root, now_s, &mut Vec::new())?;

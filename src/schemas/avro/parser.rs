@@ -212,7 +212,8 @@ impl AvroParser<'_> {
         let listed = json.get("symbols").and_then(Json::as_array);
         let listed = listed.ok_or_else(|| refusal_of("Enum has no symbols", json))?;
         self.budget.spend(4 * listed.len())?;
-        let (mut symbols, mut places) = (Vec::with_capacity(listed.len()), BTreeMap::new());
+        let mut symbols = Vec::with_capacity(listed.len());
+        let mut places = BTreeMap::new();
         for symbol in listed {
             let symbol = symbol.as_str().ok_or_else(|| refusal_of("A symbol must be a string", symbol))?;
             self.check_name(symbol, "the symbol", symbol)?;
@@ -233,7 +234,8 @@ impl AvroParser<'_> {
     /// compared with their own first definitions.
     fn is_repetition(&self, first: &AvroNode, second: &AvroNode) -> bool {
         let is_same = |a: &AvroId, b: &AvroId| {
-            let (first, second) = (&self.types[*a], &self.types[*b]);
+            let first = &self.types[*a];
+            let second = &self.types[*b];
             a == b || (first.naming.is_none() && second.naming.is_none() && self.is_repetition(first, second))
         };
         // A normalised text repeats a referenced type with other spellings of its defaults.
@@ -264,7 +266,8 @@ impl AvroParser<'_> {
             Some(_) => "Illegal character in",
             None => return Ok(()),
         };
-        let (name, whole) = (clipped(name), clipped(whole));
+        let name = clipped(name);
+        let whole = clipped(whole);
         Err(SchemaError(format!(
             "{cause}: {name} (part of {role} \"{whole}\"). Names must match [A-Za-z_][A-Za-z0-9_]*"
         )))

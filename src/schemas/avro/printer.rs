@@ -110,7 +110,8 @@ impl AvroPrinter<'_> {
         if !full_name.contains('.') && !namespace.is_empty() && self.form != AvroForm::Identity {
             let rival = mark(&join_name(namespace, name));
             if rival.is_defined || (rival.is_begun && !self.marks[id].is_defined) {
-                let (name, namespace) = (clipped(name), clipped(namespace));
+                let name = clipped(name);
+                let namespace = clipped(namespace);
                 return Err(SchemaError(format!(
                     "type name {name} is ambiguous: it could also refer to {namespace}.{name}. Give the type a \
                      namespace"

@@ -46,10 +46,11 @@ impl AvroEncoder<'_> {
                 Some(code_points(&bytes))
             }
             (Some(AvroLogical::BigDecimal), _) => {
-                let (decimal, mut stored) = (Decimal::of_json(value)?, Vec::new());
+                let decimal = Decimal::of_json(value)?;
+                let mut stored = Vec::new();
                 self.budget.spend(decimal.precision())?;
-                let (unscaled, mut inner) =
-                    (decimal.bytes(), AvroEncoder::new(self.types, self.input, &mut stored, self.budget));
+                let unscaled = decimal.bytes();
+                let mut inner = AvroEncoder::new(self.types, self.input, &mut stored, self.budget);
                 inner.count(unscaled.len());
                 inner.out.extend(unscaled);
                 inner.long(decimal.scale());
@@ -70,7 +71,8 @@ impl AvroEncoder<'_> {
             (_, Json::Number(_)) if matches!(kind, AvroKind::Int | AvroKind::Long) => match value.as_i64() {
                 Some(_) => None,
                 None => {
-                    let (whole, mut text) = (Decimal::of_json(value)?.with_scale(0), String::new());
+                    let whole = Decimal::of_json(value)?.with_scale(0);
+                    let mut text = String::new();
                     whole.filter(|whole| whole.precision() <= 19).ok_or_else(|| misfit("an integer"))?.write(&mut text);
                     Some(Json::Number(text.parse::<i64>().map_err(|_| misfit("a 64-bit integer"))?.to_string()))
                 }
@@ -98,7 +100,8 @@ impl AvroEncoder<'_> {
     /// `{"branch": value}` selects a branch. Any other value must fit exactly one, except that a default takes the
     /// first.
     pub(super) fn plain_union(&mut self, branches: &[AvroId], value: &Json) -> Result<(), SchemaError> {
-        let (types, start) = (self.types, self.out.len());
+        let types = self.types;
+        let start = self.out.len();
         let mut failure = None;
         if let (AvroInput::Readable(_), Some([(label, inner)])) = (self.input, value.as_object()) {
             self.budget.spend(branches.len() * name_steps(label) / 8)?;
@@ -133,7 +136,9 @@ impl AvroEncoder<'_> {
             }
             ([first, ..], _) => {
                 self.out.truncate(start);
-                let (value, all, first) = (shown(), labels(&fitting), labels(&[*first]));
+                let value = shown();
+                let all = labels(&fitting);
+                let first = labels(&[*first]);
                 Err(SchemaError(format!(
                     "{value} fits several types ({all}) in the union. Specify which one, for example {{\"{first}\": \
                      {value}}}"

@@ -9,12 +9,14 @@ const NOW_S: i64 = 1_770_318_840;
 
 /// Texts have single quotes in place of JSON's.
 fn codec(schema: &str) -> RecordCodec {
-    let (text, budget) = (schema.replace('\'', "\""), &mut WorkBudget::default());
+    let text = schema.replace('\'', "\"");
+    let budget = &mut WorkBudget::default();
     ParsedSchema::parse(SchemaType::Avro, &text, &[], Strictness::New, budget).unwrap().codec(budget).unwrap()
 }
 
 fn encode(codec: &RecordCodec, value: &str) -> Result<Vec<u8>, SchemaError> {
-    let (value, mut out) = (Json::parse(&value.replace('\'', "\""))?, Vec::new());
+    let value = Json::parse(&value.replace('\'', "\""))?;
+    let mut out = Vec::new();
     codec.encode_as(JsonStyle::Readable, &value, &[], &mut out, &mut WorkBudget::new(1_000_000)).map(|()| out)
 }
 
@@ -50,7 +52,8 @@ fn values_have_their_bytes_and_one_printed_form() {
 #[test]
 fn nothing_is_rounded_or_replaced() {
     assert!(encode(&codec("'long'"), "4503599627370496.5").is_err());
-    let (mut out, budget) = (String::new(), &mut WorkBudget::default());
+    let mut out = String::new();
+    let budget = &mut WorkBudget::default();
     assert!(codec("'string'").decode_as(JsonStyle::Readable, b"\x02\xe9", &[], &mut out, budget).is_err());
     let fixed = r#"{"type":"fixed","name":"F","size":4}"#;
     let fixed = ParsedSchema::parse(SchemaType::Avro, fixed, &[], Strictness::New, budget).unwrap();

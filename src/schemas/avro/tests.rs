@@ -44,12 +44,14 @@ fn record(rest: &str) -> String {
 }
 
 fn encode(schema: &str, value: &str) -> Result<Vec<u8>, SchemaError> {
-    let (budget, mut out) = (&mut WorkBudget::default(), Vec::new());
+    let budget = &mut WorkBudget::default();
+    let mut out = Vec::new();
     parse(schema).codec(budget)?.encode(&Json::parse(&quoted(value))?, &mut out, budget).map(|()| out)
 }
 
 fn decode(schema: &str, payload: &[u8]) -> Result<String, SchemaError> {
-    let (budget, mut out) = (&mut WorkBudget::default(), String::new());
+    let budget = &mut WorkBudget::default();
+    let mut out = String::new();
     parse(schema).codec(budget)?.decode(payload, &[], &mut out, budget).map(|()| out.replace('"', "'"))
 }
 
@@ -298,7 +300,8 @@ fn long_chains_are_followed_or_refused() {
                     format!("{{'name':'{key}','type':['null',{}],'default':null}}", chain(length, leaf).join(","));
                 named("R", &format!("{all},{{'name':'last','type':'T{}'}}", length - 1))
             };
-            let (reader, writer) = (text("all", "int"), text("others", "string"));
+            let reader = text("all", "int");
+            let writer = text("others", "string");
             assert_eq!(print(&parse(&reader), false), reader);
             match is_followed {
                 true => check_reads(&reader, &writer, "MISSING_UNION_BRANCH"),

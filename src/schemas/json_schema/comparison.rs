@@ -109,13 +109,15 @@ impl<'a> JsonComparison<'a> {
         if self.fits(old, new)? {
             return Ok(true);
         }
-        let (old, new) = (self.writer.followed(old), self.reader.followed(new));
+        let old = self.writer.followed(old);
+        let new = self.reader.followed(new);
         let pair = (old.index, new.index, self.is_swapped);
         let Some(report) = &mut self.report else { return Err(JsonStop::Misfit) };
         if !report.closed.insert(pair) {
             return Ok(false);
         }
-        let (path_bytes, count) = (report.path.len(), report.findings.len());
+        let path_bytes = report.path.len();
+        let count = report.findings.len();
         report.path += &segments(at);
         self.apply_rules(old, new)?;
         if let Some(report) = &mut self.report {
@@ -130,7 +132,8 @@ impl<'a> JsonComparison<'a> {
     /// Whether a pair fits. It reports nothing.
     pub fn fits(&mut self, old: JsonNodeId, new: JsonNodeId) -> Result<bool, SchemaError> {
         self.budget.spend(1)?;
-        let (old, new) = (self.writer.followed(old), self.reader.followed(new));
+        let old = self.writer.followed(old);
+        let new = self.reader.followed(new);
         let pair = (old.index, new.index, self.is_swapped);
         match self.verdicts.get(&pair) {
             Some(&JsonVerdict::Final(fits)) => return Ok(fits),
@@ -144,7 +147,8 @@ impl<'a> JsonComparison<'a> {
         let place = self.trail.len();
         self.trail.push((pair, false));
         self.verdicts.insert(pair, JsonVerdict::Assumed(place));
-        let (relied_before, report) = (std::mem::replace(&mut self.oldest_relied, usize::MAX), self.report.take());
+        let relied_before = std::mem::replace(&mut self.oldest_relied, usize::MAX);
+        let report = self.report.take();
         let outcome = self.apply_rules(old, new);
         self.report = report;
         if let Err(JsonStop::Failed(error)) = outcome {

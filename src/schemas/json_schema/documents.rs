@@ -122,7 +122,8 @@ impl<'a> JsonDocuments<'a> {
     ) -> Result<Option<JsonPlace<'a>>, SchemaError> {
         budget.spend(8 + reference.len() / 2)?;
         let (name, fragment) = split_fragment(reference);
-        let (own, document) = (Some(from.scope), Some(self.scopes[from.scope].document));
+        let own = Some(from.scope);
+        let document = Some(self.scopes[from.scope].document);
         let scopes = if !name.is_empty() {
             // The name of a reference may have a fragment too.
             if let Some(&scope) = self.scopes_by_name.get(reference).filter(|_| !fragment.is_empty()) {

@@ -19,8 +19,10 @@ pub(super) const LENIENT_CHANGES: [&str; 9] = [
 
 pub(super) fn finding(error_type: &'static str, path: &str) -> Incompatibility {
     let at = format!("at path '#/{}'", clipped(path));
-    let (reader, writer) = (Incompatibility::READER, Incompatibility::WRITER);
-    let (in_reader, in_writer) = (format!("in the {reader} schema"), format!("in the {writer} schema"));
+    let reader = Incompatibility::READER;
+    let writer = Incompatibility::WRITER;
+    let in_reader = format!("in the {reader} schema");
+    let in_writer = format!("in the {writer} schema");
     let uncovered = "and is not covered by its partially open content model";
     let has = |part| error_type.contains(part);
     let description = if has("_TO_OPEN_") {
@@ -59,6 +61,7 @@ pub(super) fn clipped(text: &str) -> Cow<'_, str> {
     if text.len() <= 2 * END_BYTES {
         return text.into();
     }
-    let (head, tail) = (text.floor_char_boundary(END_BYTES), text.floor_char_boundary(text.len() - END_BYTES));
+    let head = text.floor_char_boundary(END_BYTES);
+    let tail = text.floor_char_boundary(text.len() - END_BYTES);
     format!("{}…{}", &text[..head], &text[tail..]).into()
 }

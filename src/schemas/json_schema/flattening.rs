@@ -73,7 +73,8 @@ pub(super) fn flatten(documents: JsonDocuments<'_>, budget: &mut WorkBudget) -> 
         definition: JsonDefinition::default(),
     };
     let root = flattener.link(flattener.documents.root(), false)?;
-    let (mut definitions, mut outlines) = (Map::new(), Vec::new());
+    let mut definitions = Map::new();
+    let mut outlines = Vec::new();
     while let Some(&place) = flattener.places.get(outlines.len()) {
         flattener.definition = JsonDefinition::default();
         flattener.rewrite(place)?;

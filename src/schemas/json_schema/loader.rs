@@ -174,7 +174,8 @@ impl<'a> JsonLoader<'a, '_> {
         let has_default = !matches!(kind, JsonKind::Reference(_))
             && place.get("default").is_some_and(|default| !self.is_modern || *default != Json::Null);
         let is_bytes = place.get("connect.type").and_then(Json::as_str) == Some("bytes");
-        let (draft, mut notes) = (self.draft(place), 0);
+        let draft = self.draft(place);
+        let mut notes = 0;
         for (keyword, value) in members.iter().filter(|(keyword, _)| is_note(keyword, draft)) {
             let text = value.to_string();
             self.budget.spend((keyword.len() + text.len()) / 8)?;
@@ -319,7 +320,8 @@ impl<'a> JsonLoader<'a, '_> {
             tuple = self.schema_list(place, "prefixItems")?.unwrap_or_default();
             (items, additional) = (None, self.additional(place, "items")?);
             if let (JsonAdditional::Schema(all), true) = (additional, tuple.is_empty()) {
-                (items, additional) = (Some(all), JsonAdditional::Allowed);
+                items = Some(all);
+                additional = JsonAdditional::Allowed;
             }
         } else {
             tuple = Vec::new();
@@ -388,7 +390,8 @@ impl<'a> JsonLoader<'a, '_> {
     }
 
     fn constant(&mut self, value: &Json) -> JsonLoad<String> {
-        let (mut value, mut text) = (value.clone(), String::new());
+        let mut value = value.clone();
+        let mut text = String::new();
         value.sort_keys();
         value.write_with(&mut text, &java_number);
         self.budget.spend(4 + text.len() / 4)?;

@@ -28,7 +28,8 @@ pub(super) fn all_have_partners(
     comparison.budget.spend(old.len() + new.len())?;
     let is_writer_few = old.len() <= new.len();
     let (few, many) = if is_writer_few { (old, new) } else { (new, old) };
-    let (owners, free) = (vec![None; many.len()], (0..many.len()).collect());
+    let owners = vec![None; many.len()];
+    let free = (0..many.len()).collect();
     let mut matching = JsonMatching { comparison, few, many, is_writer_few, owners, free };
     let mut twins: HashMap<_, _> = many.iter().enumerate().map(|(at, member)| (member.fingerprint, at)).collect();
     let mut left_over = Vec::new();
@@ -90,7 +91,8 @@ impl JsonMatching<'_, '_> {
     }
 
     fn fits(&mut self, one: usize, partner: usize) -> Result<bool, SchemaError> {
-        let (one, partner) = (self.few[one], self.many[partner]);
+        let one = self.few[one];
+        let partner = self.many[partner];
         if self.is_writer_few { self.comparison.fits(one, partner) } else { self.comparison.fits(partner, one) }
     }
 }

@@ -114,7 +114,8 @@ impl PatternSize {
             _ if self.backtracks => self.degree + 1,
             _ => 1,
         };
-        let (positions, states) = (self.positions.saturating_mul(copies), self.states.saturating_mul(copies));
+        let positions = self.positions.saturating_mul(copies);
+        let states = self.states.saturating_mul(copies);
         PatternSize { positions, states, degree, ..self }
     }
 }
@@ -256,8 +257,8 @@ impl<'a> PatternReader<'a> {
             };
         }
         let is_surrogate = |code| char::from_u32(code).is_none();
-        let (low, high) =
-            (if is_surrogate(low) { 0xe000 } else { low }, if is_surrogate(high) { 0xd7ff } else { high });
+        let low = if is_surrogate(low) { 0xe000 } else { low };
+        let high = if is_surrogate(high) { 0xd7ff } else { high };
         if low <= high {
             _ = write!(self.out, "\\x{{{low:x}}}-\\x{{{high:x}}}");
         } else {

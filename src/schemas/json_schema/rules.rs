@@ -166,7 +166,8 @@ fn check_added_property<'a>(
     property: JsonNodeId,
     is_required: bool,
 ) -> JsonCheck {
-    let (at, node) = (&["properties", name], comparison.reader.node(property));
+    let at = &["properties", name];
+    let node = comparison.reader.node(property);
     match model_for_name(comparison, comparison.writer, old, name)? {
         JsonContentModel::Open if node.kind == JsonKind::Empty => return Ok(()),
         JsonContentModel::Open => {
@@ -210,7 +211,8 @@ fn check_removed(
 fn check_dependencies(comparison: &mut JsonComparison<'_>, old: &JsonObjectShape, new: &JsonObjectShape) -> JsonCheck {
     for (name, names) in &new.dependent_names {
         spend_on(comparison, name)?;
-        let (at, changes) = (&["dependencies", name], ["DEPENDENCY_ARRAY_EXTENDED", "DEPENDENCY_ARRAY_CHANGED"]);
+        let at = &["dependencies", name];
+        let changes = ["DEPENDENCY_ARRAY_EXTENDED", "DEPENDENCY_ARRAY_CHANGED"];
         match old.dependent_names.get(name) {
             Some(old_names) => check_subset(comparison, at, [names, old_names], changes)?,
             None => comparison.differ(at, "DEPENDENCY_ARRAY_ADDED")?,
@@ -232,7 +234,8 @@ fn check_array(comparison: &mut JsonComparison<'_>, old: &JsonArrayShape, new: &
         (None, Some(_)) => comparison.differ(&["items"], "SCHEMA_ADDED")?,
         (_, None) => {}
     }
-    let (old_model, new_model) = (model(comparison.writer, old.rest), model(comparison.reader, new.rest));
+    let old_model = model(comparison.writer, old.rest);
+    let new_model = model(comparison.reader, new.rest);
     for position in 0..old.tuple.len().max(new.tuple.len()) {
         comparison.budget.spend(1)?;
         let at = &["items", &position.to_string()];

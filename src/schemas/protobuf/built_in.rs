@@ -19,7 +19,8 @@ pub(super) fn built_in() -> &'static ProtoNames {
 }
 
 fn load() -> Result<ProtoNames, SchemaError> {
-    let (mut names, budget) = (ProtoNames::default(), &mut WorkBudget::default());
+    let mut names = ProtoNames::default();
+    let budget = &mut WorkBudget::default();
     for known in DescriptorPool::global().files() {
         let file = from_descriptor(&known.encode_to_vec(), &names, true, budget)?;
         names.add(known.name(), &Arc::new(file), budget)?;

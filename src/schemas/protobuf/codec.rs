@@ -103,7 +103,8 @@ impl RecordLayouts {
                 }
                 ProtoBody::Enum(body) => {
                     budget.spend(8 * body.values.len())?;
-                    let (values, is_open) = (&body.values, next.file.is_proto3());
+                    let values = &body.values;
+                    let is_open = next.file.is_proto3();
                     let layout = EnumLayout {
                         numbers: values.iter().map(|value| (value.name.clone(), value.number)).collect(),
                         names: values.iter().rev().map(|value| (value.number, value.name.clone())).collect(),

@@ -188,7 +188,8 @@ impl ProtoComparison<'_> {
         }
         let [Some(read), Some(written)] = pair.map(ProtoType::message) else { return Ok(false) };
         self.verdicts.insert(key.clone(), true);
-        let (before, path) = (self.found, format!("#/{}", pair[0].local_name().replace('.', "/")));
+        let before = self.found;
+        let path = format!("#/{}", pair[0].local_name().replace('.', "/"));
         self.messages([read, written], pair.map(|one| one.name.as_str()), &path)?;
         self.verdicts.insert(key, self.found == before);
         Ok(self.found == before)

@@ -42,7 +42,8 @@ impl ProtoExample<'_> {
             }
         }
         self.outer.push(name.to_owned());
-        let (mut members, mut oneofs) = (Vec::new(), BTreeSet::new());
+        let mut members = Vec::new();
+        let mut oneofs = BTreeSet::new();
         for field in message.fields.values().filter(|field| field.oneof.is_none_or(|oneof| oneofs.insert(oneof))) {
             self.budget.spend_text(field.name.len())?;
             let Some(value) = self.value(&field.holds)? else { continue };

@@ -63,7 +63,8 @@ impl DescriptorReader<'_> {
         let mut positions = |number| -> Result<BTreeSet<u64>, SchemaError> {
             Ok(unpacked(file.all(number), WireKind::Varint, self.budget)?.iter().map(|one| one.bits).collect())
         };
-        let (public, weak) = (positions(10)?, positions(11)?);
+        let public = positions(10)?;
+        let weak = positions(11)?;
         let mut imports = Vec::new();
         for (at, path) in (0..).zip(file.parts(3)) {
             let kind = match (public.contains(&at), weak.contains(&at)) {
@@ -149,7 +150,8 @@ impl DescriptorReader<'_> {
         number: i32,
         siblings: &mut SiblingMessages,
     ) -> Result<Vec<ProtoExtend>, SchemaError> {
-        let (mut extends, mut places) = (Vec::<ProtoExtend>::new(), BTreeMap::new());
+        let mut extends = Vec::<ProtoExtend>::new();
+        let mut places = BTreeMap::new();
         let read = |reader: &mut Self, wire: &WireMessage<'_>| Ok((path(wire, 2)?, reader.field(wire, siblings)?));
         for (extendee, field) in self.each(wire, number, read)? {
             let place = *places.entry(extendee.clone()).or_insert(extends.len());
@@ -167,7 +169,8 @@ impl DescriptorReader<'_> {
                 let options = reader.options(wire, 3, "EnumValueOptions")?;
                 Ok(ProtoEnumValue { name: identifier(wire)?, number: wire.int32(2), options })
             })?;
-            let (reserved, options) = (reader.reserved(wire, 4, 0)?, reader.options(wire, 3, "EnumOptions")?);
+            let reserved = reader.reserved(wire, 4, 0)?;
+            let options = reader.options(wire, 3, "EnumOptions")?;
             Ok(Arc::new(ProtoEnum { name: identifier(wire)?, reserved, options, values }))
         })
     }
@@ -230,7 +233,8 @@ impl SiblingMessages {
 
 /// The end of a message's range lies `past` its last number by 1, that of an enum's by 0.
 fn range(wire: &WireMessage<'_>, past: i32) -> Vec<ProtoRange> {
-    let (first, last) = (wire.int32(1), wire.int32(2).saturating_sub(past));
+    let first = wire.int32(1);
+    let last = wire.int32(2).saturating_sub(past);
     vec![if first == last { ProtoRange::One(first) } else { ProtoRange::Span(first, last) }]
 }
 

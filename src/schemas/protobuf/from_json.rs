@@ -100,7 +100,9 @@ impl ProtoEncoder<'_> {
         members: impl Iterator<Item = &'j (String, Json)>,
         out: &mut WireWriter,
     ) -> Result<(), SchemaError> {
-        let (mut given, mut oneofs, name) = (BTreeMap::new(), BTreeSet::new(), &message.name);
+        let mut given = BTreeMap::new();
+        let mut oneofs = BTreeSet::new();
+        let name = &message.name;
         for (key, value) in members {
             self.budget.spend(2 + key.len() / 16)?;
             let number = message.numbers.get(key);
@@ -132,7 +134,8 @@ impl ProtoEncoder<'_> {
             .get("@type")
             .and_then(Json::as_str)
             .ok_or_else(|| misfit(whole, "an Any message, which requires an @type field"))?;
-        let (held, mut inner) = (self.layouts.addressed(url, self.budget)?, WireWriter::default());
+        let held = self.layouts.addressed(url, self.budget)?;
+        let mut inner = WireWriter::default();
         if held.form == MessageForm::Object {
             self.object(held, members.iter().filter(|(key, _)| key != "@type"), &mut inner)?;
         } else {
@@ -155,7 +158,8 @@ impl ProtoEncoder<'_> {
         value: &Json,
         out: &mut WireWriter,
     ) -> Result<(), SchemaError> {
-        let (number, kind) = (field.number, field.wire_kind());
+        let number = field.number;
+        let kind = field.wire_kind();
         if let Some(parts) = field.entry() {
             for (key, value) in value.as_object().ok_or_else(|| misfit(value, &format!("map field {}", field.name)))? {
                 let mut entry = WireWriter::default();

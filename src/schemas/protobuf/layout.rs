@@ -69,8 +69,11 @@ impl FieldLayout {
             _ => (None, 0),
         };
         budget.spend(12 + field.options.len() + (field.name.len() + json_name.len() + default_bytes) / 16)?;
-        let (name, number, label) = (field.name.clone(), field.number, field.label);
-        let (is_group, packed) = (field.group().is_some(), flag(&field.options, "packed"));
+        let name = field.name.clone();
+        let number = field.number;
+        let label = field.label;
+        let is_group = field.group().is_some();
+        let packed = flag(&field.options, "packed");
         Ok(FieldLayout { name, json_name, number, label, key, holds, is_group, packed, default, oneof: None })
     }
 

@@ -105,10 +105,12 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn record_name(&self, indexes: &[i32]) -> Option<String> {
-        let (mut name, mut declared) = (self.of_records.package.clone(), &self.of_records.declared);
+        let mut name = self.of_records.package.clone();
+        let mut declared = &self.of_records.declared;
         for index in if indexes.is_empty() { &[0] } else { indexes } {
             let message = declared.messages.get(usize::try_from(*index).ok()?)?;
-            (name, declared) = (joined(&name, &message.name), &message.declared);
+            name = joined(&name, &message.name);
+            declared = &message.declared;
         }
         Some(name)
     }
@@ -160,7 +162,8 @@ impl ProtobufCodec {
         out: &mut String,
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
-        let (name, before) = (self.message_at(indexes)?, out.len());
+        let name = self.message_at(indexes)?;
+        let before = out.len();
         to_json::decode(&self.layouts, (style, &name), payload, out, budget).inspect_err(|_| out.truncate(before))
     }
 

@@ -141,7 +141,8 @@ impl ProtoNames {
         for extend in &declared.extends {
             for field in &extend.fields {
                 budget.spend(16 + scope.len() / 4)?;
-                let (name, path) = (joined(scope, &field.name), added.path.clone());
+                let name = joined(scope, &field.name);
+                let path = added.path.clone();
                 let extension = ProtoExtension { name, scope: scope.into(), field: field.clone(), path };
                 added.extensions.push((&extend.extendee, Arc::new(extension)));
             }

@@ -28,7 +28,8 @@ pub(super) fn normalized(
     names: &ProtoNames,
     budget: &mut WorkBudget,
 ) -> Result<ProtoFile, SchemaError> {
-    let (scope, mut file) = (&file.package, file.clone());
+    let scope = &file.package;
+    let mut file = file.clone();
     let mut normalizer = ProtoNormalizer { names, budget };
     file.syntax = file.syntax.filter(|syntax| *syntax == "proto3");
     file.imports.sort();

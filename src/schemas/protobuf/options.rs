@@ -24,7 +24,8 @@ const UNKNOWN_TO_CONFLUENT: [&str; 6] = [
 ];
 
 static STANDARD: LazyLock<ProtoNames> = LazyLock::new(|| {
-    let (mut names, budget) = (ProtoNames::default(), &mut WorkBudget::default());
+    let mut names = ProtoNames::default();
+    let budget = &mut WorkBudget::default();
     let file = parse(include_str!("standard_options.proto"), Strictness::New, budget);
     file.and_then(|file| names.add("standard", &Arc::new(file), budget)).expect("the standard options are valid");
     names
@@ -64,7 +65,8 @@ impl ProtoOptions<'_> {
             let values = standard.values(&field, wire.all(field.number), 0)?;
             options.extend(values.into_iter().map(|value| ProtoOption::standard(&field.name, value)));
         }
-        let (extendee, mut others) = (format!("google.protobuf.{owner}"), Vec::new());
+        let extendee = format!("google.protobuf.{owner}");
+        let mut others = Vec::new();
         for found in wire.by_number().filter(|found| found[0].number >= 1000) {
             let Some(extension) = self.names.extension_numbered(&extendee, found[0].number) else { continue };
             let is_meta = extension.name.starts_with("confluent.");
@@ -147,7 +149,8 @@ impl ProtoOptions<'_> {
         entries: &[(String, ProtoValue)],
         scope: &str,
     ) -> Result<WireWriter, SchemaError> {
-        let ((name, fields), mut out) = (self.inside(field)?, WireWriter::default());
+        let (name, fields) = self.inside(field)?;
+        let mut out = WireWriter::default();
         for (key, value) in entries {
             self.budget.spend(fields.len() / 4)?;
             if let Some(extension) = bracketed(key) {
@@ -197,7 +200,9 @@ impl ProtoOptions<'_> {
         wire: &WireMessage<'_>,
         depth: usize,
     ) -> Result<ProtoValue, SchemaError> {
-        let ((name, fields), mut entries, mut keys) = (self.inside(field)?, Vec::new(), BTreeSet::new());
+        let (name, fields) = self.inside(field)?;
+        let mut entries = Vec::new();
+        let mut keys = BTreeSet::new();
         for found in wire.by_number() {
             self.budget.spend(fields.len() / 16 + name.len() / 16)?;
             let number = found[0].number;

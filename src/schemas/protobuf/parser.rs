@@ -39,7 +39,8 @@ pub(super) fn check_unique(file: &ProtoFile) -> Result<(), SchemaError> {
 
 impl ProtoParser<'_> {
     fn file(&mut self) -> Result<ProtoFile, SchemaError> {
-        let (mut file, mut is_first) = (ProtoFile::default(), true);
+        let mut file = ProtoFile::default();
+        let mut is_first = true;
         while self.scanner.peek().is_some() {
             if self.scanner.take(b';') {
                 continue;
@@ -311,7 +312,8 @@ impl ProtoParser<'_> {
         if is_custom {
             self.scanner.expect(b')')?;
         }
-        let (mut path, mut depth) = (Vec::new(), 0);
+        let mut path = Vec::new();
+        let mut depth = 0;
         while !self.scanner.take(b'=') {
             if is_custom && self.scanner.take(b'(') {
                 path.push(format!("[{}]", self.scanner.name()?));
@@ -356,7 +358,8 @@ impl ProtoParser<'_> {
     /// A message in Protobuf's text format, up to `end`.
     fn entries(&mut self, end: u8, depth: usize) -> Result<ProtoValue, SchemaError> {
         self.scanner.spend()?;
-        let (mut entries, mut places) = (Vec::<(String, ProtoValue)>::new(), BTreeMap::new());
+        let mut entries = Vec::<(String, ProtoValue)>::new();
+        let mut places = BTreeMap::new();
         while !self.scanner.take(end) {
             let key = self.key()?;
             if !matches!(self.scanner.peek(), Some(b'{' | b'<' | b'[')) {

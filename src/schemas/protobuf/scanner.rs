@@ -112,7 +112,8 @@ impl<'a> ProtoScanner<'a> {
         let mut value = Vec::new();
         while self.is_at_string() {
             self.spend()?;
-            let (quote, rest) = (self.text.as_bytes()[self.at], &self.text.as_bytes()[self.at + 1..]);
+            let quote = self.text.as_bytes()[self.at];
+            let rest = &self.text.as_bytes()[self.at + 1..];
             let mut length = 0;
             while *rest.get(length).ok_or_else(|| self.error("unterminated string"))? != quote {
                 length += if rest[length] == b'\\' { 2 } else { 1 };

@@ -41,7 +41,8 @@ pub(super) fn to_descriptor(
     budget: &mut WorkBudget,
 ) -> Result<Vec<u8>, SchemaError> {
     let mut writer = DescriptorWriter { names, budget, is_proto3: file.is_proto3(), used: BTreeSet::new() };
-    let (scope, mut body) = (&file.package, WireWriter::default());
+    let scope = &file.package;
+    let mut body = WireWriter::default();
     writer.declared(&file.declared, scope, [4, 5, 7], &mut body)?;
     for service in &file.services {
         body.bytes(6, writer.service(service, scope)?);
@@ -113,7 +114,8 @@ impl DescriptorWriter<'_> {
     }
 
     fn message(&mut self, message: &ProtoMessage, scope: &str) -> Result<WireWriter, SchemaError> {
-        let (scope, mut out) = (&joined(scope, &message.name), named(&message.name));
+        let scope = &joined(scope, &message.name);
+        let mut out = named(&message.name);
         self.declared(&message.declared, scope, [3, 4, 6], &mut out)?;
         self.fields(message, scope, &mut out)?;
         let is_set = flag(&message.options, "message_set_wire_format") == Some(true);
@@ -132,7 +134,8 @@ impl DescriptorWriter<'_> {
 
     /// The fields, with the oneofs and the messages that they need.
     fn fields(&mut self, message: &ProtoMessage, scope: &str, out: &mut WireWriter) -> Result<(), SchemaError> {
-        let (mut numbers, mut names) = (BTreeSet::new(), BTreeSet::new());
+        let mut numbers = BTreeSet::new();
+        let mut names = BTreeSet::new();
         let mut fields: Vec<_> = message.all_fields().collect();
         fields.retain(|(_, field)| {
             (1..=FIELD_NUMBER_MAX).contains(&field.number)
@@ -179,7 +182,8 @@ impl DescriptorWriter<'_> {
     }
 
     fn field(&mut self, field: &ProtoField, scope: &str) -> Result<WireWriter, SchemaError> {
-        let (mut out, mut label) = (named(&field.name), field.label.unwrap_or(ProtoLabel::Optional));
+        let mut out = named(&field.name);
+        let mut label = field.label.unwrap_or(ProtoLabel::Optional);
         let (kind, type_name) = match &field.kind {
             ProtoFieldType::Group(body) => (TYPE_GROUP, Some(full_name(&joined(scope, &body.name)))),
             ProtoFieldType::Map(..) => {
@@ -254,7 +258,8 @@ impl DescriptorWriter<'_> {
         scope: &str,
         taken: &mut BTreeSet<String>,
     ) -> Result<WireWriter, SchemaError> {
-        let (mut out, prefix) = (named(&one.name), format!("{}_", one.name));
+        let mut out = named(&one.name);
+        let prefix = format!("{}_", one.name);
         let zero = ProtoEnumValue { name: format!("{prefix}UNSPECIFIED"), number: 0, options: Vec::new() };
         let mut values: Vec<_> = one.values.iter().collect();
         if self.is_proto3 || values.is_empty() {
@@ -363,7 +368,8 @@ fn reserved(statements: &[Vec<ProtoRange>], number: i32, end_max: Option<i32>, o
 
 /// A range of fields, which has an `end_max`, ends past its last number; one of enum values ends at it.
 fn numbers(range: &ProtoRange, end_max: Option<i32>) -> Option<WireWriter> {
-    let ((first, last), mut out) = (range.ends()?, WireWriter::default());
+    let (first, last) = range.ends()?;
+    let mut out = WireWriter::default();
     out.varint(1, first);
     out.varint(2, end_max.map_or(last, |end_max| last.saturating_add(1).min(end_max)));
     Some(out)

@@ -36,7 +36,8 @@ pub(super) fn decode(
     out: &mut String,
     budget: &mut WorkBudget,
 ) -> Result<(), SchemaError> {
-    let (message, wire) = (layouts.message(name, budget)?, WireMessage::read(payload, budget)?);
+    let message = layouts.message(name, budget)?;
+    let wire = WireMessage::read(payload, budget)?;
     ProtoDecoder { layouts, budget, out, depth: 0, is_readable: style == JsonStyle::Readable }.message(message, &wire)
 }
 
@@ -105,10 +106,12 @@ impl ProtoDecoder<'_> {
     }
 
     fn any(&mut self, wire: &WireMessage<'_>) -> Result<(), SchemaError> {
-        let (url, bytes) = (wire.text(1)?, wire.bytes(2).unwrap_or_default());
+        let url = wire.text(1)?;
+        let bytes = wire.bytes(2).unwrap_or_default();
         self.out.push('{');
         if !url.is_empty() || !bytes.is_empty() {
-            let (held, wire) = (self.layouts.addressed(url, self.budget)?, WireMessage::read(bytes, self.budget)?);
+            let held = self.layouts.addressed(url, self.budget)?;
+            let wire = WireMessage::read(bytes, self.budget)?;
             self.key("@type")?;
             self.string(url)?;
             if held.form == MessageForm::Object {

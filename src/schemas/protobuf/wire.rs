@@ -200,7 +200,8 @@ fn read_value<'a>(kind: WireKind, rest: &mut &'a [u8]) -> Result<(u64, &'a [u8])
 
 /// What lies between the start of a group and its end.
 fn read_group<'a>(rest: &mut &'a [u8], budget: &mut WorkBudget) -> Result<&'a [u8], SchemaError> {
-    let (whole, mut open) = (*rest, 1);
+    let whole = *rest;
+    let mut open = 1;
     loop {
         budget.spend(1)?;
         let length = whole.len() - rest.len();

@@ -144,7 +144,8 @@ impl KerberosExchange {
 impl KerberosAcceptor {
     /// As in Java, the key decides whether a ticket is for this broker. An alias of its principal has the same key.
     fn decrypt_ticket(&self, request: &ApRequest<'_>) -> Result<Vec<u8>, String> {
-        let (ticket, own) = (&request.ticket, &self.keytab.principal);
+        let ticket = &request.ticket;
+        let own = &self.keytab.principal;
         let found = self.keytab.key(ticket.encryption_type, ticket.key_version);
         let found = found.filter(|_| self.encryption_types.contains(&ticket.encryption_type));
         found.as_ref().and_then(|(key, _)| ticket.decrypt(key, USAGE_TICKET)).ok_or_else(|| match found {
@@ -183,7 +184,8 @@ impl KerberosAcceptor {
         } else if !proof.checksum.is_some_and(|(kind, it)| kind == GSS_CHECKSUM && it.len() >= GSS_CHECKSUM_BYTES_MIN) {
             Err("the authenticator has no GSS-API checksum".into())
         } else if (proof.time_ms - now_ms).abs() > skew_ms {
-            let (seconds, most) = ((proof.time_ms - now_ms).abs() / 1000, skew_ms / 1000);
+            let seconds = (proof.time_ms - now_ms).abs() / 1000;
+            let most = skew_ms / 1000;
             Err(format!("clock skew too great: the clocks differ by {seconds} s, and clockskew is {most} s"))
         } else if ticket.start_ms - skew_ms > now_ms {
             Err(format!("the ticket is not valid until {}", timestamp_text(ticket.start_ms)))

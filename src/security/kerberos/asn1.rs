@@ -33,7 +33,8 @@ impl<'a> Asn1<'a> {
 
     /// Fields with higher numbers are extensions, and are skipped.
     pub fn fields(self) -> Option<Asn1Fields<'a>> {
-        let (mut fields, mut next) = ([None; 13], CONTEXT);
+        let mut fields = [None; 13];
+        let mut next = CONTEXT;
         for item in self.items()? {
             let tag = item.0.first().copied().filter(|tag| (next..CONTEXT + 31).contains(tag))?;
             if let Some(field) = fields.get_mut(usize::from(tag - CONTEXT)) {
@@ -45,7 +46,8 @@ impl<'a> Asn1<'a> {
     }
 
     pub fn items(self) -> Option<Vec<Asn1<'a>>> {
-        let (mut items, mut rest) = (Vec::new(), self.content(SEQUENCE)?);
+        let mut items = Vec::new();
+        let mut rest = self.content(SEQUENCE)?;
         while !rest.is_empty() {
             let after = der::first(rest)?.rest;
             items.push(Asn1(&rest[..rest.len() - after.len()]));

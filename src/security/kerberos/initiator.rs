@@ -98,7 +98,8 @@ impl KerberosClient {
 
     /// The principal of the broker at `host`. The name is used as it is, without a DNS lookup.
     pub fn service_at(&self, host: &str) -> Result<KerberosName, String> {
-        let (host, own) = (host.trim_end_matches('.').to_lowercase(), &self.principal.realm);
+        let host = host.trim_end_matches('.').to_lowercase();
+        let own = &self.principal.realm;
         if let Some(realm) = self.realms.realm_of_host(&host).filter(|realm| realm != own) {
             return Err(format!(
                 "[domain_realm] in krb5.conf maps {host} to realm {realm}, but {} is in another realm. Ottla cannot \
@@ -218,7 +219,8 @@ impl KdcExchange<'_> {
 
     /// RFC 4120, section 7.5.9.
     fn error_text(&self, code: i64) -> String {
-        let (client, service) = (&self.client.principal, &self.service);
+        let client = &self.client.principal;
+        let service = &self.service;
         match code {
             1 | 18 | 23 => format!("principal {client} is expired, locked or disabled"),
             6 => format!("principal {client} was not found in the Kerberos database"),
@@ -237,14 +239,16 @@ impl KdcExchange<'_> {
 
 impl KerberosTicket {
     fn authenticator<'a>(&self, checksum: (i64, &'a [u8]), now_ms: i64) -> Authenticator<'a> {
-        let (client, microseconds) = (self.client.clone(), microseconds(now_ms));
+        let client = self.client.clone();
+        let microseconds = microseconds(now_ms);
         Authenticator { client, checksum: Some(checksum), time_ms: now_ms, microseconds, subkey: None, sequence: None }
     }
 }
 
 impl KerberosLogin {
     pub fn new(ticket: &KerberosTicket, now_ms: i64) -> Result<KerberosLogin, String> {
-        let (mut subkey, encryption_type) = (vec![0; ticket.key.0.key().len()], ticket.key.encryption_type());
+        let mut subkey = vec![0; ticket.key.0.key().len()];
+        let encryption_type = ticket.key.encryption_type();
         aws_lc_rs::rand::fill(&mut subkey).map_err(|_| "cannot generate a random key")?;
         let sequence = random_number();
         let proof = Authenticator {

@@ -115,7 +115,8 @@ impl Keytab {
 }
 
 fn entries(bytes: &[u8]) -> Option<Vec<KeytabEntry<'_>>> {
-    let (mut entries, mut rest) = (Vec::new(), bytes.strip_prefix(&[5, 2])?);
+    let mut entries = Vec::new();
+    let mut rest = bytes.strip_prefix(&[5, 2])?;
     // A length of 0 ends the file, and a negative one marks a deleted entry.
     while let Some(length) = rest.try_get_i32().ok().filter(|length| *length != 0) {
         let body = rest.split_off(..length.unsigned_abs() as usize)?;

@@ -87,7 +87,8 @@ impl<'a> ApRequest<'a> {
 
     /// A request without options. `ticket` and `authenticator` are encoded already.
     pub fn encode(ticket: &[u8], authenticator: Vec<u8>) -> Vec<u8> {
-        let (version, kind) = (asn1::integer(PROTOCOL_VERSION), asn1::integer(14));
+        let version = asn1::integer(PROTOCOL_VERSION);
+        let kind = asn1::integer(14);
         asn1::message(14, &[(0, version), (1, kind), (2, asn1::flags(0)), (3, ticket.to_vec()), (4, authenticator)])
     }
 }

@@ -48,7 +48,8 @@ impl<'a> KerberosModule<'a> {
                 krb5_conf_path(self.around.java)
             ));
         }
-        let (clock_skew_ms, encryption_types) = (self.realms.clock_skew_ms()?, self.realms.encryption_types()?);
+        let clock_skew_ms = self.realms.clock_skew_ms()?;
+        let encryption_types = self.realms.encryption_types()?;
         Ok(KerberosAcceptor { keytab, session_max, position, rules, clock_skew_ms, encryption_types })
     }
 

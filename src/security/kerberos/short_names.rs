@@ -66,7 +66,8 @@ impl ShortNameRule {
         let pattern = |text: &str| JavaPattern::new(text).map_err(|why| format!("invalid pattern {text}: {why}"));
         let (head, mut rest) = text.strip_prefix("RULE:[").and_then(|rest| rest.split_once(']')).ok_or(EXPECTED)?;
         let (count, format) = head.split_once(':').filter(|(count, _)| !count.starts_with('+')).ok_or(EXPECTED)?;
-        let (mut filter, mut substitution) = (None, None);
+        let mut filter = None;
+        let mut substitution = None;
         if let Some((written, after)) = rest.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
             (filter, rest) = (Some(pattern(written)?), after);
         }
@@ -75,7 +76,8 @@ impl ShortNameRule {
             let (to, after) = after.split_once('/').ok_or(EXPECTED)?;
             let from = pattern(from)?;
             let to = mapping::replacement(to, &from, false).ok_or("the replacement refers to an unknown group")?;
-            (substitution, rest) = (Some((from, to, after.starts_with('g'))), after.strip_prefix('g').unwrap_or(after));
+            substitution = Some((from, to, after.starts_with('g')));
+            rest = after.strip_prefix('g').unwrap_or(after);
         }
         let change_case: fn(&str) -> String = match rest.strip_prefix('/').unwrap_or(rest) {
             "" => str::to_owned,

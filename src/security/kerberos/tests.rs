@@ -38,7 +38,8 @@ fn exchange(replays: &Arc<parking_lot::Mutex<ReplayCache>>) -> KerberosExchange 
 
 /// A ticket that is valid from `start` to `end` minutes after now.
 fn ticket(client: &str, service_key: &[u8], flags: u32, [start, end]: [i64; 2]) -> KerberosTicket {
-    let (client, session_key) = (name(client), [9; 32]);
+    let client = name(client);
+    let session_key = [9; 32];
     let content = [
         (0, asn1::flags(flags)),
         (1, encode_typed_bytes((20, &session_key))),

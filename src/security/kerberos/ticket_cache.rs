@@ -40,7 +40,8 @@ fn entries(bytes: &[u8]) -> Option<(KerberosName, Vec<CacheEntry<'_>>)> {
 }
 
 fn entry<'a>(rest: &mut &'a [u8]) -> Option<CacheEntry<'a>> {
-    let (client, service) = (principal(rest)?, principal(rest)?);
+    let client = principal(rest)?;
+    let service = principal(rest)?;
     let key = (rest.try_get_i16().ok()?.into(), counted(rest)?);
     // The times of authentication and of the start.
     rest.split_off(..8)?;
@@ -54,12 +55,14 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<CacheEntry<'a>> {
             counted(rest)?;
         }
     }
-    let (ticket, _second_ticket) = (counted(rest)?, counted(rest)?);
+    let ticket = counted(rest)?;
+    let _second_ticket = counted(rest)?;
     Some(CacheEntry { client, service, key, end_ms, ticket })
 }
 
 fn principal(rest: &mut &[u8]) -> Option<KerberosName> {
-    let (_name_type, part_count) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
+    let _name_type = rest.try_get_u32().ok()?;
+    let part_count = rest.try_get_u32().ok()?;
     let mut text = || counted(rest).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let realm = text()?;
     Some(KerberosName { parts: (0..part_count).map(|_| text()).collect::<Option<_>>()?, realm })

@@ -144,7 +144,8 @@ fn unsigned_tokens_are_believed_only_if_that_is_asked_for() {
     assert!(matches!(&source.origin, TokenOrigin::Unsigned(claims) if claims["sub"] == "node"));
     let validator = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
     let handler = "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class";
-    let (signed, node) = ((handler, validator), "unsecuredLoginStringClaim_sub=node");
+    let signed = (handler, validator);
+    let node = "unsecuredLoginStringClaim_sub=node";
     assert!(login(node, &[signed]).unwrap_err().contains("jwks.endpoint.url is required"));
     let keys = ("sasl.oauthbearer.jwks.endpoint.url", "https://provider.example/keys");
     assert!(login(node, &[keys]).unwrap_err().contains("jwks.endpoint.url is set, but no token validator is"));
@@ -228,7 +229,8 @@ fn a_value_that_is_not_understood_ends_the_start_for_every_security_key() {
     };
     let rows =
         BROKER_ROWS.iter().filter(|row| is_of_security(row.name) && !matches!(row.honoured, Honoured::Ignored(_)));
-    let (mut accepted, mut count) = (Vec::new(), 0);
+    let mut accepted = Vec::new();
+    let mut count = 0;
     for row in rows.filter(|row| !FREE_TEXTS.contains(&row.name)) {
         let keys = match row.name {
             "sasl.jaas.config" => vec![format!("listener.name.sasl_ssl.oauthbearer.{}", row.name)],

@@ -69,7 +69,8 @@ pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
     }
     let mut fields = JksReader(content);
     fields.take(MAGIC_BYTES)?;
-    let (version, count) = (fields.number(4)?, fields.number(4)?);
+    let version = fields.number(4)?;
+    let count = fields.number(4)?;
     let mut entries = Vec::new();
     for _ in 0..count {
         let kind = fields.number(4)?;
@@ -138,7 +139,8 @@ fn unmasked(content: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     let parts = parts.and_then(|(salt, rest)| Some((salt, rest.split_last_chunk::<SHA1_BYTES>()?)));
     let (salt, (hidden, checksum)) = parts.ok_or("malformed private key")?;
     let password = utf16(password);
-    let (mut key, mut mask) = (Vec::with_capacity(hidden.len()), salt.to_vec());
+    let mut key = Vec::with_capacity(hidden.len());
+    let mut mask = salt.to_vec();
     for part in hidden.chunks(SHA1_BYTES) {
         mask = sha1(&[&password, &mask]);
         key.extend(part.iter().zip(&mask).map(|(byte, mask)| byte ^ mask));

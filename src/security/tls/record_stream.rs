@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn the_part_of_a_record_is_known_whatever_the_pieces() {
-        let (mut sent, mut expected) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
+        let mut expected = Vec::new();
         for length in [0u16, 1, 300, 0, 0, 16_401, 2, u16::MAX, 7] {
             sent.extend([&[23, 3, 3], &length.to_be_bytes()[..], &vec![9; length.into()]].concat());
             expected.extend((1..HEADER_BYTES + usize::from(length)).chain([0]));
@@ -195,7 +196,8 @@ mod tests {
         far.write_all(&sent).await.unwrap();
         drop(far);
         let mut stream = RecordStream::new(&[7], Box::new(near));
-        let (mut read, mut piece) = (Vec::new(), [0; 4096]);
+        let mut read = Vec::new();
+        let mut piece = [0; 4096];
         loop {
             match stream.read(&mut piece).await.unwrap() {
                 0 => break,

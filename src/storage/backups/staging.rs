@@ -90,7 +90,8 @@ impl StagedBackup {
     /// files that are not rewritten because of their links.
     fn kept_bytes(&self, directory: &DataDir, dead_bytes_before: u64) -> u64 {
         let folder = directory.path.join(STAGING).join("records");
-        let (mut deleted_bytes, mut linked_bytes) = (0, 0);
+        let mut deleted_bytes = 0;
+        let mut linked_bytes = 0;
         for link in self.files.iter().map(|file| &file.link).filter(|link| link.path.starts_with(&folder)) {
             match fs::metadata(&link.path).map(|found| found.nlink()) {
                 Ok(1) => deleted_bytes += link.bytes,

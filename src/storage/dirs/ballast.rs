@@ -21,7 +21,8 @@ fn path_in(directory: &Path) -> PathBuf {
 
 /// Creates the ballast of `directory` if free space is getting low, and still suffices.
 pub(super) fn create_if_needed(directory: &Path, space: Space, reserve_bytes: u64) {
-    let (path, enough) = (path_in(directory), reserve_bytes.saturating_add(2 * BALLAST_BYTES));
+    let path = path_in(directory);
+    let enough = reserve_bytes.saturating_add(2 * BALLAST_BYTES);
     let is_needed =
         reserve_bytes > 0 && (enough..NEEDED_BELOW_BYTES.saturating_add(enough)).contains(&space.usable_bytes);
     if !is_needed || fs::metadata(&path).is_ok_and(|file| file.len() >= BALLAST_BYTES) {

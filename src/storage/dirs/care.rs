@@ -109,7 +109,8 @@ impl DirCare<'_> {
 
     /// Changes to storage format 4 once sealing has a use for it, and the cluster allows it.
     pub(super) fn raise_format(self) -> Result<(), StorageFailure> {
-        let (directory, layout) = (self.0, EngineLayout(self.0.engine()));
+        let directory = self.0;
+        let layout = EngineLayout(self.0.engine());
         let allowed = formats::STORAGE_4.marker_at(directory.finalized_level.load(Ordering::Relaxed));
         let Some(versions) = allowed.filter(|_| layout.wants_packed_rows()) else { return Ok(()) };
         let next = directory.next_number.lock();

@@ -91,7 +91,8 @@ fn open_checked(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<D
 
 /// Reads the rows that loading the logs will read.
 fn read_state(engine: &Engine) -> Result<(), StorageFailure> {
-    let (first, (aborted, after_aborted)) = (keys::format(), keys::kind_range(RowKind::Aborted));
+    let first = keys::format();
+    let (aborted, after_aborted) = keys::kind_range(RowKind::Aborted);
     let ranges = [(first, aborted), (after_aborted, keys::kind_range(RowKind::Rewritten).1)];
     ranges.into_iter().try_for_each(|range| engine.check_rows(Family::State, range))
 }

@@ -76,7 +76,8 @@ pub(super) fn audit(
 /// Finds the rows of batches that lie inside a block.
 fn audit_unsealed(view: &dyn RowView, wrong: &mut Vec<(FileNumber, String)>) -> Result<(), StorageFailure> {
     let limits = PlanLimits { block_bytes: u64::MAX, ..PlanLimits::of(4 << 20) };
-    let (mut from, mut end) = (0, 0);
+    let mut from = 0;
+    let mut end = 0;
     while from < ID_END {
         let next = plan(view, from..ID_END, limits)?;
         for located in &next.located {

@@ -78,7 +78,9 @@ struct BatchRead<'a, 'b> {
 impl BatchRead<'_, '_> {
     /// Returns the place of the first batch.
     fn run(mut self) -> Result<Option<ValuePlace>, StorageFailure> {
-        let (mut is_first, mut missing, env) = (true, None, self.store.files.env());
+        let mut is_first = true;
+        let mut missing = None;
+        let env = self.store.files.env();
         let deadline = env.now() + FETCH_TIME_MAX;
         if self.store.files.reading().is_stalled() {
             // Each further read would block one more thread.
@@ -140,7 +142,9 @@ impl BatchRead<'_, '_> {
 
     /// How many of `located` are read in a step of about `step` bytes, and in how many separate reads.
     fn count_to_read(&self, located: &[BatchSource], step: u64) -> (usize, usize) {
-        let (mut bytes, mut reads, mut last) = (0, 0, None::<ValuePlace>);
+        let mut bytes = 0;
+        let mut reads = 0;
+        let mut last = None::<ValuePlace>;
         for (index, next) in located.iter().enumerate() {
             let is_apart = |place| !last.is_some_and(|last| is_near(&last, &place, GAP_MAX));
             let needed = usize::from(next.place().is_some_and(is_apart));
@@ -148,7 +152,9 @@ impl BatchRead<'_, '_> {
             if bytes > 0 && (is_full || self.may_end(self.bytes + bytes, next)) {
                 return (index, reads);
             }
-            (bytes, reads, last) = (bytes + next.bytes(), reads + needed, next.place());
+            bytes = bytes + next.bytes();
+            reads = reads + needed;
+            last = next.place();
         }
         (located.len(), reads)
     }

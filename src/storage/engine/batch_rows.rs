@@ -37,7 +37,8 @@ pub(super) fn end_of_log(id: BatchId) -> BatchId {
 
 /// The id of the first batch whose key is not below `key`.
 pub(super) fn id_of(key: &[u8]) -> BatchId {
-    let (mut bytes, length) = ([0; 16], key.len().min(12));
+    let mut bytes = [0; 16];
+    let length = key.len().min(12);
     bytes[4..4 + length].copy_from_slice(&key[..length]);
     (BatchId::from_be_bytes(bytes) + BatchId::from(key.len() > 12)).min(ID_END)
 }

@@ -37,9 +37,11 @@ struct Previous {
 impl BlockRow {
     /// The rows of consecutive `blocks` of one file, between which no other block or batch lies.
     pub(super) fn of_run(blocks: &[SealedBlock], may_pack: bool) -> impl Iterator<Item = BlockRow> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         let is_joined = move |before: &SealedBlock, _: &SealedBlock| {
-            (count, bytes) = (count + 1, bytes + u64::from(before.place.length));
+            count = count + 1;
+            bytes = bytes + u64::from(before.place.length);
             let is_joined = may_pack && count < PACKED_BLOCKS_MAX && bytes < PACKED_BYTES_MAX;
             (count, bytes) = if is_joined { (count, bytes) } else { (0, 0) };
             is_joined
@@ -82,7 +84,8 @@ impl BlockRow {
         if let [block] = &self.0[..] {
             return block.put();
         }
-        let (mut row, mut previous) = (vec![PACKED], Previous::default());
+        let mut row = vec![PACKED];
+        let mut previous = Previous::default();
         row.put_u32(self.file());
         self.0.iter().for_each(|block| previous.encode(block, &mut row));
         Op::Put(Family::Blocks, self.key(), Bytes::from(row))
@@ -93,8 +96,10 @@ impl BlockRow {
         let Some(mut rest) = row.strip_prefix(&[PACKED]) else {
             return Some(BlockRow(vec![SealedBlock::decode(key, row)?]));
         };
-        let (end, file) = (id_of(key.get(1..).filter(|id| id.len() == 12)?), rest.try_get_u32().ok()?);
-        let (mut blocks, mut previous) = (Vec::with_capacity(rest.len() / 12), Previous::default());
+        let end = id_of(key.get(1..).filter(|id| id.len() == 12)?);
+        let file = rest.try_get_u32().ok()?;
+        let mut blocks = Vec::with_capacity(rest.len() / 12);
+        let mut previous = Previous::default();
         while !rest.is_empty() {
             blocks.push(previous.decode((log_of_id(end), file), &mut rest)?);
         }
@@ -124,14 +129,16 @@ impl Previous {
             0 => (0, 1, 0),
             _ => (varint(rest)?, varint(rest)?, varint(rest)?),
         };
-        let (first, end) = (start.checked_sub(hidden)?, start.checked_add(counted)?);
+        let first = start.checked_sub(hidden)?;
+        let end = start.checked_add(counted)?;
         let last = first.checked_add(held).filter(|last| counted > 0 && end - 1 <= *last)?;
         let at = self.place_end.wrapping_add(unzigzag(varint(rest)?) as u64);
         let length = u32::try_from(flagged_length >> 1).ok()?;
         let max_timestamp = self.max_timestamp.wrapping_add(unzigzag(varint(rest)?));
         *self = Previous { end, place_end: at.checked_add(length.into())?, max_timestamp };
         let [start, end, first, last] = [start, end, first, last].map(|offset| id_in(log, offset));
-        let (place, frames) = (ValuePlace { file, at, length }, rest.try_get_u32().ok()?);
+        let place = ValuePlace { file, at, length };
+        let frames = rest.try_get_u32().ok()?;
         Some(SealedBlock { ids: start..end, first, last, place, frames, max_timestamp })
     }
 }

@@ -58,7 +58,8 @@ impl SealedBlock {
         frame[8..LENGTH_END].copy_from_slice(&length.wrapping_sub(LENGTH_END as u32).to_be_bytes());
         frame[LENGTH_END..].copy_from_slice(&known_frame.leader_epoch.to_be_bytes());
         self.frames = crc32c::crc32c_append(self.frames, &frame);
-        (self.last, self.ids.end) = (id, id + 1);
+        self.last = id;
+        self.ids.end = id + 1;
         self.place.length += length;
         self.max_timestamp = self.max_timestamp.max(known_frame.max_timestamp);
     }
@@ -88,7 +89,9 @@ impl SealedBlock {
 
     /// As [`SealedBlock::batches`], without the exception for a block of one batch.
     pub(super) fn framed_batches(&self, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
-        let (mut batches, mut at, mut frames) = (Vec::new(), 0, Vec::new());
+        let mut batches = Vec::new();
+        let mut at = 0;
+        let mut frames = Vec::new();
         while at < bytes.len() {
             let mut frame = bytes.get(at..at + FRAME_BYTES)?;
             frames.extend_from_slice(frame);
@@ -116,7 +119,9 @@ impl SealedBlock {
         let end = id_of(&key[1..]);
         let [start, first, last] = [(); 3].map(|()| id_in(log_of_id(end), rest.get_u64()));
         let (place, mut rest) = rest.split_at(ValuePlace::BYTES);
-        let (place, frames, max_timestamp) = (ValuePlace::read(place)?, rest.get_u32(), rest.get_i64());
+        let place = ValuePlace::read(place)?;
+        let frames = rest.get_u32();
+        let max_timestamp = rest.get_i64();
         let is_sound = first <= start && start < end && end <= last + 1;
         is_sound.then_some(SealedBlock { ids: start..end, first, last, place, frames, max_timestamp })
     }

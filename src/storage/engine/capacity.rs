@@ -52,7 +52,8 @@ impl SortCapacity {
 
     pub(super) fn note_behind(&mut self, now: Instant, load: DiskLoad) {
         self.saturated = Some((now + SATURATED_MIN * (1 << self.failures), load.write_rate));
-        (self.speed, self.failures) = (None, DOUBLINGS_MAX.min(self.failures + 1));
+        self.speed = None;
+        self.failures = DOUBLINGS_MAX.min(self.failures + 1);
     }
 
     /// False if the memory is too small for so many logs. Their batches are then read back, in larger windows.
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn saturation_lasts_longer_each_time_and_ends_with_the_load() {
-        let (mut capacity, now) = (SortCapacity::new(128 * MIB, 1 << 40), Env::real().now());
+        let mut capacity = SortCapacity::new(128 * MIB, 1 << 40);
+        let now = Env::real().now();
         let mut lasts = || {
             capacity.note_behind(now, writing(100.0));
             assert!(!capacity.is_saturated(now, writing(49.0)));

@@ -127,7 +127,8 @@ impl Engine {
         (from, up_to): (Offset, Offset),
         visit: &mut dyn FnMut(Offset, StoredBatch) -> bool,
     ) -> Result<(), StorageFailure> {
-        let (ids, at) = (id_in(log, 0)..id_in(log, up_to as u64), id_in(log, from as u64));
+        let ids = id_in(log, 0)..id_in(log, up_to as u64);
+        let at = id_in(log, from as u64);
         Inspector::new(&self.0.store).visit(ids, at, &mut |id, batch| visit(id as Offset, batch))
     }
 
@@ -141,7 +142,8 @@ impl Engine {
         let [mut unsealed, mut sealed] = [(); 2].map(|()| BTreeMap::<_, Vec<_>>::new());
         for source in locate_all(&*self.0.store.view()?, ids.clone())? {
             let files = if matches!(source, BatchSource::Batch(..)) { &mut unsealed } else { &mut sealed };
-            let (file, Range { start, end }) = (source.place().map_or(u32::MAX, |place| place.file), source.ids());
+            let file = source.place().map_or(u32::MAX, |place| place.file);
+            let Range { start, end } = source.ids();
             files.entry(file).or_default().push(start.max(ids.start) as Offset..end.min(ids.end) as Offset);
         }
         let order = reindexing::newest_first(&self.0.store, &sealed.keys().copied().collect::<Vec<_>>());
@@ -159,7 +161,8 @@ impl Engine {
         if self.is_closed() {
             return Ok((0, false));
         }
-        let (lane, store) = (self.0.lane.clone(), self.0.store.clone());
+        let lane = self.0.lane.clone();
+        let store = self.0.store.clone();
         let progress = (0, store.used_by_clients()).into();
         let bytes_per_second = self.0.has_threads.then_some(bytes_per_second);
         let pace = Arc::new(ScrubPace { lane, store, bytes_per_second, progress });
@@ -187,7 +190,8 @@ impl Engine {
     /// batches may now be incomplete or obsolete. Call it before the first upkeep. Blocking.
     pub(crate) fn reindex(&self, gaps: &[KeyGap]) -> Result<Vec<RangeInclusive<(LogNumber, u64)>>, StorageFailure> {
         let ids = |family, tag| gaps.iter().filter_map(|gap| lost_ids(gap, family, tag)).collect::<Vec<_>>();
-        let (of_blocks, of_batches) = (ids(Family::Blocks, Some(blocks::BLOCK_ROW)), ids(Family::Batches, None));
+        let of_blocks = ids(Family::Blocks, Some(blocks::BLOCK_ROW));
+        let of_batches = ids(Family::Batches, None);
         let (write, sealing) = reindexing::restore_rows(&self.0.store, (&of_blocks, &of_batches))?;
         self.write_flushed(write)?;
         *self.0.store.first_sealing.lock() = sealing;
@@ -218,6 +222,7 @@ fn lost_ids(gap: &KeyGap, family: Family, tag: Option<u8>) -> Option<Range<Batch
         }
     };
     let places = gap.places(family)?;
-    let (first, last) = (id_at(*places.start()), id_at(*places.end()));
+    let first = id_at(*places.start());
+    let last = id_at(*places.end());
     (last > 0 && first < ID_END).then(|| first..(last + 1).min(ID_END))
 }

@@ -72,7 +72,8 @@ impl FileRow {
 
     fn decode(row: &[u8]) -> Option<FileRow> {
         let mut rest = row.strip_prefix(&[VERSION]).filter(|rest| rest.len() == 40)?;
-        let (stored, live) = (rest.get_u64(), rest.get_u64());
+        let stored = rest.get_u64();
+        let live = rest.get_u64();
         let [dead_since_ms, changed_ms, expires_ms] = [(); 3].map(|()| rest.get_i64());
         Some(FileRow { stored, live, dead_since_ms, changed_ms, expires_ms })
     }

@@ -138,7 +138,8 @@ pub(super) fn stored_cuts(view: &dyn RowView, ids: &Range<BatchId>) -> Result<Ve
 /// The parts of `ids` that none of the ordered `cuts` covers.
 pub(super) fn outside(mut ids: Range<BatchId>, cuts: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
     let mut parts = Vec::new();
-    let (first, end) = (cuts.partition_point(|cut| cut.end <= ids.start), ids.end);
+    let first = cuts.partition_point(|cut| cut.end <= ids.start);
+    let end = ids.end;
     for cut in cuts[first..].iter().take_while(|cut| cut.start < end) {
         parts.push(ids.start..cut.start);
         ids.start = cut.end;

@@ -99,7 +99,8 @@ impl Appender {
 
     /// Goes to byte `at` of a file. `head` holds the bytes between the start of its block and `at`.
     pub(super) fn seek(&mut self, at: u64, head: &[u8]) {
-        (self.at, self.filled) = (at - head.len() as u64, head.len());
+        self.at = at - head.len() as u64;
+        self.filled = head.len();
         self.buffer.as_mut_slice()[..head.len()].copy_from_slice(head);
     }
 
@@ -122,7 +123,8 @@ impl Appender {
             self.filled += count;
             if self.filled == self.buffer.length {
                 file.write(self.buffer.as_ref(), self.at)?;
-                (self.at, self.filled) = (self.end(), 0);
+                self.at = self.end();
+                self.filled = 0;
             }
         }
         Ok(())

@@ -218,7 +218,8 @@ impl DataFiles {
     /// Removes a file that no row points to, or its draft. With `as_spare`, a value file that nothing else uses is kept
     /// to be overwritten, and the result is true. Blocking, for a fraction of a second.
     pub(super) fn remove(&self, number: FileNumber, as_spare: bool) -> io::Result<bool> {
-        let (folder, path) = (folder_of(&self.folder, number), self.path(number));
+        let folder = folder_of(&self.folder, number);
+        let path = self.path(number);
         let removed = self.path_as(number, if number & SEALED == 0 { SPARE } else { DRAFT });
         let renamed = {
             let _changing = self.hold();

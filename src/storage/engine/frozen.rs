@@ -48,7 +48,8 @@ impl Overlay {
         if from >= to {
             return;
         }
-        let (mut from, mut to) = (from.to_vec(), to.to_vec());
+        let mut from = from.to_vec();
+        let mut to = to.to_vec();
         let inside: Vec<Vec<u8>> = self.changes.range(from.clone()..to.clone()).map(|(key, _)| key.clone()).collect();
         for key in inside {
             self.changes.remove(&key);
@@ -57,7 +58,8 @@ impl Overlay {
         let touching: Vec<Vec<u8>> = touching.map(|(start, _)| start.clone()).collect();
         for start in touching {
             if let Some(end) = self.deleted.remove(&start) {
-                (from, to) = (from.min(start), to.max(end));
+                from = from.min(start);
+                to = to.max(end);
             }
         }
         self.deleted.insert(from, to);
@@ -187,7 +189,8 @@ impl Frozen {
     fn read_groups(&mut self, thorough: bool, findings: &mut Vec<Finding>, read_bytes: &AtomicU64) -> io::Result<()> {
         let folder = self.folder.join(VALUES_FOLDER);
         let numbers = value_format::list(&KernelDisk, &folder, VALUES)?;
-        let (last, flushed) = (numbers.last().copied(), self.position);
+        let last = numbers.last().copied();
+        let flushed = self.position;
         let mut met = flushed.is_none();
         for number in numbers.into_iter().filter(|number| thorough || flushed.is_none_or(|from| *number >= from.file)) {
             let path = path_of(&self.folder, number);
@@ -252,7 +255,8 @@ impl Frozen {
             return self.visit(family, range, &mut |key, value| visit(Row { key, value }));
         }
         let limits = PlanLimits { block_bytes: 16 << 20, ..PlanLimits::of(4 << 20) };
-        let (mut ids, mut encoded) = (id_of(range.0.as_slice())..id_of(range.1.as_slice()), Vec::new());
+        let mut ids = id_of(range.0.as_slice())..id_of(range.1.as_slice());
+        let mut encoded = Vec::new();
         while !ids.is_empty() {
             let next = plan(self, ids.clone(), limits)?;
             for (id, row) in next.located.into_iter().flat_map(|located| self.rows_of(located)) {
@@ -323,7 +327,8 @@ impl Frozen {
 impl RowView for Frozen {
     fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
         let overlay = &self.overlays[&family];
-        let (from, to) = (range.0.as_slice(), range.1.as_slice());
+        let from = range.0.as_slice();
+        let to = range.1.as_slice();
         if from >= to {
             return Ok(());
         }

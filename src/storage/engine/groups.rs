@@ -61,7 +61,9 @@ impl ValueGroup {
     /// Parses the header of a group at `at`; `None` if its magic or position is wrong, or its size is impossible.
     fn of_header(header: &[u8], at: u64) -> Option<ValueGroup> {
         let mut fields = header.get(..HEADER_BYTES)?;
-        let (magic, flags, place) = (fields.get_u32(), fields.get_u8(), fields.get_u64());
+        let magic = fields.get_u32();
+        let flags = fields.get_u8();
+        let place = fields.get_u64();
         let [unsynced, values_bytes, rows_bytes] = [(); 3].map(|()| u64::from(fields.get_u32()));
         let sound = magic == GROUP_MAGIC && place == at && values_bytes <= GROUP_BYTES_MAX;
         let synced_before = (flags & SYNCED != 0).then(|| at.saturating_sub(unsynced));

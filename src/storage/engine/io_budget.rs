@@ -212,7 +212,8 @@ impl IoBudget {
         if elapsed < INTERVAL {
             return;
         }
-        let (ended, seconds) = (std::mem::take(&mut self.interval), elapsed.as_secs_f64());
+        let ended = std::mem::take(&mut self.interval);
+        let seconds = elapsed.as_secs_f64();
         self.interval_begun = now;
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
         let is_loaded =
@@ -227,7 +228,8 @@ impl IoBudget {
         average(&mut self.load.backlog_share, f64::from(is_backlogged));
         if ended.commits > 0 {
             if now >= self.period_begun + BASE_PERIOD {
-                (self.base, self.period_begun) = ([Duration::MAX, self.base[0]], now);
+                self.base = [Duration::MAX, self.base[0]];
+                self.period_begun = now;
             }
             self.base[0] = self.base[0].min(ended.latency / ended.commits);
         }

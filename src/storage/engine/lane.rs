@@ -104,7 +104,8 @@ impl Lane {
             return Some(self.take_commit(&mut queue, bytes_max));
         }
         // No commit is in progress, so `queued_bytes` counts only writes that are still in the queue.
-        let (queued, bytes) = (queue.writes.len(), self.queued_bytes.load(Ordering::Acquire));
+        let queued = queue.writes.len();
+        let bytes = self.queued_bytes.load(Ordering::Acquire);
         if let Some((wanted, pause)) = delay.choose(queued, bytes)
             && !queue.closed
         {

@@ -72,7 +72,8 @@ fn set(rows: &mut RowMap, key: (Family, Key), row: Option<Bytes>) {
 
 impl RowStore for MemoryRows {
     fn apply(&self, list: &mut ChangeList<'_>) -> Result<(), Failure> {
-        let (mut state, mut is_sound) = (self.state.lock(), true);
+        let mut state = self.state.lock();
+        let mut is_sound = true;
         list(&mut |change| is_sound &= state.apply(change).is_some());
         if is_sound {
             Ok(())

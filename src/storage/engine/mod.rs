@@ -170,7 +170,8 @@ impl Engine {
         let (files, rows) = disk.mount();
         let medium = Medium { disk: Arc::new(files), rows: Box::new(rows), folder: Path::new(""), has_threads: false };
         let engine = Engine::over(env, medium, options)?;
-        let (lane, store) = (engine.0.lane.clone(), engine.0.store.clone());
+        let lane = engine.0.lane.clone();
+        let store = engine.0.store.clone();
         env.spawn(LaneTask { env: env.clone(), disk: disk.clone(), lane, store }.run());
         Ok(engine)
     }
@@ -181,11 +182,13 @@ impl Engine {
     }
 
     fn over(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Engine, StorageFailure> {
-        let (has_threads, store) = (medium.has_threads, Arc::new(Store::open(env, medium, options)?));
+        let has_threads = medium.has_threads;
+        let store = Arc::new(Store::open(env, medium, options)?);
         let is_converting = !store.first_sealing.lock().is_converted;
         let figures = StorageFigures { is_converting, ..StorageFigures::default() };
         let lane = Arc::new(Lane::new(env.memory().shares().write_queue_bytes));
-        let (env, figures) = (env.clone(), Mutex::new(figures));
+        let env = env.clone();
+        let figures = Mutex::new(figures);
         let (upkeep, scrubber, unsorted_bytes, log_keys) = Default::default();
         let state = EngineState { env, lane, store, has_threads, upkeep, scrubber, figures, unsorted_bytes, log_keys };
         Ok(Engine(Arc::new(state)))
@@ -274,7 +277,8 @@ impl Engine {
         if family != Family::Batches {
             return Ok(self.0.store.view()?.value(family, key)?.map(Bytes::from));
         }
-        let (id, mut found) = (id_of(key.as_slice()), None);
+        let id = id_of(key.as_slice());
+        let mut found = None;
         batch_reads::scan(&self.0.store, id..id + 1, WallMillis::MIN, &mut |_, batch| found.replace(batch).is_some())?;
         Ok(found)
     }
@@ -379,7 +383,8 @@ impl Engine {
     pub async fn purge(&self, topics: BTreeSet<TopicId>) -> Result<(), StorageFailure> {
         self.write(Write::new()).await?;
         *self.0.upkeep.lock().await.purge() = Some(Purge::of(topics));
-        let (mut seen, mut polls) = (None, 0);
+        let mut seen = None;
+        let mut polls = 0;
         loop {
             let Some(progress) = self.0.upkeep.lock().await.purge().as_ref().map(|it| it.progress) else { break };
             polls = if seen.replace(progress) == Some(progress) { polls + 1 } else { 0 };
@@ -396,8 +401,10 @@ impl Engine {
 
     pub fn figures(&self) -> StorageFigures {
         let store = &self.0.store;
-        let (appended_bytes, value_log_bytes) = (store.appended_bytes(), store.values.disk_bytes());
-        let (index_bytes, unsealed_bytes) = (store.rows.written_bytes(), store.values.backlog().1);
+        let appended_bytes = store.appended_bytes();
+        let value_log_bytes = store.values.disk_bytes();
+        let index_bytes = store.rows.written_bytes();
+        let unsealed_bytes = store.values.backlog().1;
         let counted = *self.0.figures.lock();
         // A cut is work that the next run begins with.
         let is_running = counted.is_running || !store.cuts.lock().is_empty();

@@ -19,7 +19,8 @@ pub struct EngineOptions {
 impl Default for EngineOptions {
     /// The defaults of the settings.
     fn default() -> EngineOptions {
-        let (value_file_bytes_max, read_cache_bytes) = (VALUE_FILE_BYTES_MAX, 64 << 20);
+        let value_file_bytes_max = VALUE_FILE_BYTES_MAX;
+        let read_cache_bytes = 64 << 20;
         EngineOptions { sync: true, value_file_bytes_max, direct: true, preallocate: true, read_cache_bytes }
     }
 }

@@ -103,7 +103,8 @@ pub(super) fn is_append(write: &Write) -> bool {
 pub(super) fn compose(position: Position, writes: &[Write]) -> (Vec<NewValue>, Vec<u8>, NewBatchRows) {
     let batch_of = |op: &Op| match op {
         Op::Put(Family::Batches, key, bytes) | Op::PutChecked(key, bytes) => {
-            let (log, is_checked) = (log_of_id(id_of(key.as_slice())), matches!(op, Op::PutChecked(..)));
+            let log = log_of_id(id_of(key.as_slice()));
+            let is_checked = matches!(op, Op::PutChecked(..));
             Some((*key, NewValue { log, bytes: bytes.clone(), is_checked }))
         }
         _ => None,
@@ -111,7 +112,8 @@ pub(super) fn compose(position: Position, writes: &[Write]) -> (Vec<NewValue>, V
     let mut sorted: Vec<_> = writes.iter().flat_map(|write| &write.ops).filter_map(batch_of).enumerate().collect();
     sorted.sort_by_key(|(_, (key, _))| *key);
     let mut batches = vec![(keys::position(), BatchRow::Inline(Bytes::new())); sorted.len()];
-    let (mut values, mut at) = (Vec::with_capacity(sorted.len()), position.first_value());
+    let mut values = Vec::with_capacity(sorted.len());
+    let mut at = position.first_value();
     for (index, (key, value)) in sorted {
         let place = ValuePlace { file: position.file, at, length: value.bytes.len() as u32 };
         batches[index] = (key, BatchRow::At(place, BatchFrame::of(id_of(key.as_slice()), &value.bytes)));
@@ -119,7 +121,8 @@ pub(super) fn compose(position: Position, writes: &[Write]) -> (Vec<NewValue>, V
         values.push(value);
     }
     let mut rows = RowChanges::with_capacity(writes.len() * 256);
-    let (mut placed, mut encoded) = (batches.iter(), Vec::new());
+    let mut placed = batches.iter();
+    let mut encoded = Vec::new();
     for op in latest(writes) {
         match op {
             Op::Put(Family::Batches, ..) | Op::PutChecked(..) => {

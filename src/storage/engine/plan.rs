@@ -76,7 +76,9 @@ pub(super) struct ReadPlan {
 }
 
 pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) -> Result<ReadPlan, StorageFailure> {
-    let (mut blocks, mut bytes, mut end) = (Vec::new(), 0, ids.end);
+    let mut blocks = Vec::new();
+    let mut bytes = 0;
+    let mut end = ids.end;
     visit_blocks(view, &ids, |block| {
         if bytes >= limits.block_bytes.saturating_add(limits.ahead_bytes) || blocks.len() == BLOCKS_MAX {
             end = block.ids.start;
@@ -91,7 +93,8 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     let cuts = if blocks.is_empty() { Vec::new() } else { stored_cuts(view, &(ids.start..end))? };
     // Rows of sealed batches may still have to be skipped one by one, so they are not searched for a mere read-ahead.
     let ahead = if cuts.is_empty() { first_beyond(&blocks, limits.block_bytes) } else { None };
-    let (mut located, mut bytes) = (Vec::new(), 0);
+    let mut located = Vec::new();
+    let mut bytes = 0;
     visit_decoded(
         view,
         (Family::Batches, (key_of(ids.start), key_of(ahead.unwrap_or(end)))),

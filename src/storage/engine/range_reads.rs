@@ -248,7 +248,8 @@ impl VerifiedRange for FileRange {
     }
 
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
-        let (now, file) = (self.watch.pending.env().now(), self.file.upgrade()?);
+        let now = self.watch.pending.env().now();
+        let file = self.file.upgrade()?;
         let may_be_reloaded = now >= self.found.0 + FRESH_FOR && file.misses.load(Ordering::Relaxed) != self.found.1;
         if now >= self.valid_until || (may_be_reloaded && self.watch.verifications.lock().find(self.block).is_none()) {
             return None;

@@ -84,8 +84,10 @@ pub(super) fn restore_rows(
     store: &Store,
     (of_blocks, of_batches): (&[Range<BatchId>], &[Range<BatchId>]),
 ) -> Result<(Write, Sealing), StorageFailure> {
-    let (mut found, mut write) = (FileUse::read(&*store.view()?, &[of_blocks, of_batches].concat())?, Write::new());
-    let (listed, last) = (store.files.list().map_err(io_failed("list the data files"))?, store.values.end().file);
+    let mut found = FileUse::read(&*store.view()?, &[of_blocks, of_batches].concat())?;
+    let mut write = Write::new();
+    let listed = store.files.list().map_err(io_failed("list the data files"))?;
+    let last = store.values.end().file;
     let holds_blocks = |found: &FileUse, file| found.rows.contains_key(&file) || found.live.contains_key(&file);
     // Newest first: unsealed batches, then the files with blocks.
     for &file in listed.iter().rev().filter(|file| !of_batches.is_empty() && *file & SEALED == 0) {
@@ -121,7 +123,8 @@ pub(super) fn restore_rows(
 /// Orders `files`, which are ascending, by age. Value files and sealed files are numbered separately, so only their
 /// modification times tell how the two sequences interleave. A wrong time cannot change the order within a sequence.
 pub(super) fn newest_first(store: &Store, files: &[FileNumber]) -> Vec<FileNumber> {
-    let (mut aged, mut latest) = (Vec::new(), [Duration::MAX; 2]);
+    let mut aged = Vec::new();
+    let mut latest = [Duration::MAX; 2];
     for &file in files.iter().rev() {
         let modified = fs::metadata(store.files.path(file)).and_then(|it| it.modified()).ok();
         let time = &mut latest[usize::from(file & SEALED != 0)];
@@ -139,7 +142,8 @@ fn within(ids: &Range<BatchId>, gaps: &[Range<BatchId>]) -> Vec<Range<BatchId>> 
 
 /// The blocks that were ever written to a file, the newest first. Each batch of a value file counts as one.
 fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
-    let (files, mut blocks) = (&store.files, Vec::new());
+    let files = &store.files;
+    let mut blocks = Vec::new();
     let mut read = || -> io::Result<()> {
         if number & SEALED != 0 {
             let table = read_table(&*files.disk.open(&files.path(number), OpenMode::Cached)?, number, &|_| {})?;
@@ -176,7 +180,8 @@ fn restore_catalog(
     let sealed = listed.iter().filter(|file| *file & SEALED != 0);
     let used = found.rows.keys().chain(found.live.keys()).chain(found.restored.keys());
     let files: BTreeSet<FileNumber> = used.chain(sealed).copied().collect();
-    let (view, mut changed) = (store.view()?, BTreeMap::new());
+    let view = store.view()?;
+    let mut changed = BTreeMap::new();
     let mut sealing = Sealing::read(&*view)?;
     // Only the blocks of the files that have changed are held in memory.
     for file in files {

@@ -360,7 +360,8 @@ fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
         Err(failure) => return disk_trouble(failure.0),
     };
     for family in FAMILIES {
-        let (mut rows, mut bytes) = (db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything()), 0);
+        let mut rows = db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything());
+        let mut bytes = 0;
         rows.seek_to_first();
         while let Some((key, row)) = rows.item() {
             bytes += key.len() + row.len();
@@ -407,7 +408,8 @@ mod tests {
 
     #[test]
     fn a_seek_in_an_empty_log_does_not_pass_the_deletions_of_other_logs() {
-        let (few, many) = (comparisons(10), comparisons(2000));
+        let few = comparisons(10);
+        let many = comparisons(2000);
         assert!(few > 0 && many < 10 * few, "{few} and {many} comparisons");
     }
 }

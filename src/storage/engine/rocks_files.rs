@@ -192,7 +192,8 @@ fn was_whole(rest: &[u8], length: usize) -> bool {
 
 /// What is wrong with the footer of a table: checksum kind, two block handles as varints, zeros, version, magic.
 fn footer(path: &Path) -> io::Result<Option<&'static str>> {
-    let (file, mut footer) = (fs::File::open(path)?, [0; FOOTER_BYTES]);
+    let file = fs::File::open(path)?;
+    let mut footer = [0; FOOTER_BYTES];
     let Some(from) = file.metadata()?.len().checked_sub(FOOTER_BYTES as u64) else {
         return Ok(Some("is too short to be an SST file"));
     };

@@ -26,7 +26,8 @@ pub(super) fn copy_rows(
     known: &[Op],
     is_flushed: bool,
 ) -> Result<Vec<KeyGap>, StorageFailure> {
-    let (rows, mut gaps) = (RocksRows::open(to)?, Vec::new());
+    let rows = RocksRows::open(to)?;
+    let mut gaps = Vec::new();
     for family in FAMILIES {
         gaps.extend(copy_family(view, family, &rows)?);
     }
@@ -49,7 +50,8 @@ pub(super) fn copy_rows(
 }
 
 fn copy_family(view: &dyn RowView, family: Family, rows: &dyn RowStore) -> Result<Vec<KeyGap>, StorageFailure> {
-    let (mut gaps, mut next) = (Vec::new(), 0);
+    let mut gaps = Vec::new();
+    let mut next = 0;
     while next < KEY_END {
         let mut read = Vec::new();
         let outcome = view.visit(family, (key_at(next), key_at(KEY_END)), &mut |key, row| {
@@ -90,9 +92,11 @@ fn first_readable(view: &dyn RowView, family: Family, mut failing: u128) -> u128
 /// A position that is at least `bytes` before the end of the value log, or as far back as no file is missing. To replay
 /// commits that the rows have already changes nothing.
 fn replay_start(records: &Path, bytes: u64) -> Result<Position, StorageFailure> {
-    let (folder, failed) = (records.join(VALUES_FOLDER), io_failed("value log"));
+    let folder = records.join(VALUES_FOLDER);
+    let failed = io_failed("value log");
     let mut numbers = value_format::list(&KernelDisk, &folder, VALUES).map_err(&failed)?;
-    let (mut file, mut behind) = (numbers.pop().unwrap_or(0), 0);
+    let mut file = numbers.pop().unwrap_or(0);
+    let mut behind = 0;
     // The last file may be empty, so the count begins before it.
     while behind < bytes
         && let Some(earlier) = numbers.pop_if(|earlier| *earlier + 1 == file)

@@ -179,7 +179,8 @@ fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFa
 /// The first thing that is wrong with a file.
 fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<String>> {
     let Store { files, values, .. } = &*pace.store;
-    let (end, file) = (values.end(), files.open_directly(number)?);
+    let end = values.end();
+    let file = files.open_directly(number)?;
     let length = if number == end.file { end.at } else { file.length()? };
     let pace = pace.clone();
     let read_window = move |at, bytes| {

@@ -91,7 +91,8 @@ impl SealedWriter {
 
     /// Writes the table and the trailer. Returns the size of the file, which is not synced yet.
     pub(super) fn finish(&mut self) -> io::Result<u64> {
-        let (at, mut table) = (self.bytes(), Vec::with_capacity(self.blocks.len() * ENTRY_BYTES + BLOCK));
+        let at = self.bytes();
+        let mut table = Vec::with_capacity(self.blocks.len() * ENTRY_BYTES + BLOCK);
         for (block, sum) in self.blocks.iter().zip(&self.sums) {
             table.put_u32(log_of_id(block.first));
             [block.first as u64, block.last as u64].into_iter().for_each(|offset| table.put_u64(offset));
@@ -162,18 +163,22 @@ pub(super) fn read_table(
     let trailer_at = length - TRAILER_BYTES as u64;
     let trailer = read(trailer_at, TRAILER_BYTES)?;
     let mut fields = &trailer[..];
-    let (table_at, count, sum, magic) =
-        (fields.get_u64(), fields.get_u32() as usize, fields.get_u32(), fields.get_u32());
+    let table_at = fields.get_u64();
+    let count = fields.get_u32() as usize;
+    let sum = fields.get_u32();
+    let magic = fields.get_u32();
     let table_bytes = trailer_at.checked_sub(table_at).filter(|bytes| bytes / BLOCK as u64 <= count as u64);
     let table = table_bytes.filter(|_| magic == MAGIC).map(|bytes| read(table_at, bytes as usize + 12)).transpose()?;
     let Some(table) = table.filter(|table| crc32c::crc32c(table) == sum && table.len() >= count * ENTRY_BYTES) else {
         return Ok(Err((trailer_at, "the file is truncated or its block index is damaged")));
     };
-    let (mut blocks, mut next) = (Vec::with_capacity(count), FILE_HEADER_BYTES as u64);
+    let mut blocks = Vec::with_capacity(count);
+    let mut next = FILE_HEADER_BYTES as u64;
     for mut fields in table.chunks(ENTRY_BYTES).take(count) {
         let log = fields.get_u32();
         let [first, last] = [(); 2].map(|()| id_in(log, fields.get_u64()));
-        let (max_timestamp, at) = (fields.get_i64(), fields.get_u64());
+        let max_timestamp = fields.get_i64();
+        let at = fields.get_u64();
         let [length, key, frames, sum] = [(); 4].map(|()| fields.get_u32());
         if at != next || at + u64::from(length) > table_at || key != NO_KEY || last < first {
             return Ok(Err((table_at, "the file's table of contents is invalid")));

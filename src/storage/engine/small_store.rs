@@ -25,10 +25,12 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(unreadable)?,
     };
-    let (mut has_current, mut has_rows) = (false, false);
+    let mut has_current = false;
+    let mut has_rows = false;
     for entry in entries {
         let entry = entry.map_err(unreadable)?;
-        let (name, bytes) = (entry.file_name(), entry.metadata().map_err(unreadable)?.len());
+        let name = entry.file_name();
+        let bytes = entry.metadata().map_err(unreadable)?.len();
         has_current |= name == "CURRENT";
         let name = name.to_string_lossy();
         has_rows |= name.ends_with(".sst") || (name.ends_with(".log") && bytes > 0);

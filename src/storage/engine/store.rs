@@ -133,7 +133,8 @@ impl Store {
         let malformed = || StorageFailure("the RocksDB index is damaged: its recovery checkpoint is malformed".into());
         let flushed = rows.view().value(Family::State, &keys::position())?;
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
-        let (mut unflushed, mut ranges) = (0, 0);
+        let mut unflushed = 0;
+        let mut ranges = 0;
         let values = ValueLog::open(env, (disk.clone(), &folder.join(VALUES_FOLDER)), options, from, &mut |group| {
             unflushed += group.len() as u64;
             let failed = |failure| io::Error::other(StorageFailure::from(failure).0);
@@ -145,7 +146,8 @@ impl Store {
             Ok(())
         });
         let values = values.map_err(io_failed("value log"))?;
-        let (is_new, cuts) = (unflushed == 0, Cuts::load(&*rows.view())?);
+        let is_new = unflushed == 0;
+        let cuts = Cuts::load(&*rows.view())?;
         let first_sealing = if is_new { Sealing::first(true) } else { Sealing::read(&*rows.view())? };
         let file_bytes = options.value_file_bytes_max;
         let capacity = SortCapacity::new(file_bytes, sorting_bytes(&env.memory().shares()) as u64);
@@ -234,8 +236,8 @@ impl Store {
         }
         self.appended.fetch_add(appended, Ordering::Relaxed);
         let add = |total: &AtomicU64, bytes: u64| total.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let (bytes, row_bytes) =
-            (add(&self.unflushed, group.bytes()), add(&self.unflushed_rows, group.rows.len() as u64));
+        let bytes = add(&self.unflushed, group.bytes());
+        let row_bytes = add(&self.unflushed_rows, group.rows.len() as u64);
         let has_many_ranges = self.unflushed_ranges.load(Ordering::Relaxed) > UNFLUSHED_RANGES_MAX;
         if self.is_flush_due(bytes) || has_many_ranges || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
             match self.try_flush(false) {
@@ -273,7 +275,8 @@ impl Store {
     }
 
     fn note_flush(&self) {
-        let (last, written_bytes) = (&mut *self.last_flush.lock(), self.rows.written_bytes());
+        let last = &mut *self.last_flush.lock();
+        let written_bytes = self.rows.written_bytes();
         let cost_bytes = (15 * last.cost_bytes + written_bytes.saturating_sub(last.written_bytes)) / 16;
         *last = LastFlush { at: self.files.env().now(), written_bytes, cost_bytes };
     }

@@ -192,7 +192,8 @@ proptest! {
 
 /// Reads as a consumer at `from` does: `bytes_max` bytes, then again from where those end.
 fn read_on(engine: &Engine, from: i64, end: i64, bytes_max: usize) -> Vec<(i64, u8)> {
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     let range = (keys::batch(1, 0), keys::batch(1, end));
     let visit = &mut |key: &[u8], value: Bytes| {
         let base = keys::base_of_batch(1, key).unwrap();
@@ -212,7 +213,11 @@ async fn a_reader_that_goes_on_finds_every_row() {
     let env = Env::simulated(1, 0, ottla_base::env::memory::MemoryNetwork::new().host("reader"));
     let root = tempfile::tempdir().unwrap();
     let engine = Engine::open(&Env::real(), root.path(), &OPTIONS).unwrap();
-    let (mut model, mut end, mut at, mut passed, mut arranged) = (BTreeMap::new(), 0, 0, 0, 0);
+    let mut model = BTreeMap::new();
+    let mut end = 0;
+    let mut at = 0;
+    let mut passed = 0;
+    let mut arranged = 0;
     for step in 0..1500u32 {
         let mut write = Write::new();
         match env.random_below(40) {

@@ -162,7 +162,8 @@ impl Active {
     fn resume(file: Arc<dyn DiskFile>, number: FileNumber, header: (FileKind, u32), end: u64) -> io::Result<Active> {
         let at = direct::block_start(end);
         let head = direct::read_exact(&*file, at, (end - at) as usize)?.to_vec();
-        let ((kind, salt), prepared) = (header, Preallocation::over(file.length()?));
+        let (kind, salt) = header;
+        let prepared = Preallocation::over(file.length()?);
         Ok(Active { file, number, kind, salt, end, published: end, head, prepared })
     }
 
@@ -190,7 +191,8 @@ impl ValueLog {
             let missing = path_in(folder, from.file, VALUES);
             return Err(io::Error::other(format!("{CORRUPT} {} is missing", missing.display())));
         }
-        let (mut active, mut unsealed) = (Err(1), BTreeMap::new());
+        let mut active = Err(1);
+        let mut unsealed = BTreeMap::new();
         for &number in numbers.iter().filter(|number| **number >= from.file) {
             let written = match Some(&number) == numbers.last() {
                 true => Some(disk.open(&path_in(folder, number, VALUES), OpenMode::Write(options.direct))?),
@@ -283,7 +285,8 @@ impl ValueLog {
         let file = begun?;
         spare.map_or(Ok(()), |spare| self.disk.rename(&spare, &path)).map_err(failure)?;
         self.disk.sync_folder(&self.folder).map_err(broken)?;
-        let (end, head) = (FILE_HEADER_BYTES as u64, file_header(kind as u32, number, salt).to_vec());
+        let end = FILE_HEADER_BYTES as u64;
+        let head = file_header(kind as u32, number, salt).to_vec();
         let prepared = Preallocation::over(file.length().map_err(broken)?);
         *active = Ok(Active { file, number, kind, salt, end, published: end, head, prepared });
         self.is_roll_wanted.store(false, Ordering::Relaxed);
@@ -326,7 +329,9 @@ impl ValueLog {
         active.prepared.note_group(end - position.at);
         let flags = if self.options.sync { SYNCED } else { 0 } | if is_padded { PADDED } else { 0 };
         let unsynced = if self.options.sync { position.at - active.published } else { 0 };
-        let (file, salt, head) = (active.file.clone(), active.salt, std::mem::take(&mut active.head));
+        let file = active.file.clone();
+        let salt = active.salt;
+        let head = std::mem::take(&mut active.head);
         active.end = end;
         Ok(NewGroup { position, rows, values, values_bytes, end, flags, unsynced, file, salt, head })
     }
@@ -366,7 +371,8 @@ impl ValueLog {
                 active.head = std::mem::take(&mut group.head);
             }
         }
-        let (mut unsealed, number) = (self.unsealed.lock(), group.position.file);
+        let mut unsealed = self.unsealed.lock();
+        let number = group.position.file;
         let before = unsealed.last_key_value().map_or(0, |(_, last)| last.before + last.bytes);
         let begin = || UnsealedFile { number, bytes: 0, values_bytes: Some(0), begun: self.env.now(), before };
         let file = unsealed.entry(number).or_insert_with(begin);
@@ -442,7 +448,8 @@ impl ValueLog {
             let numbers = value_format::list(&*self.disk, &self.folder, suffix)?;
             numbers.into_iter().try_for_each(|number| self.disk.remove(&path_in(&self.folder, number, suffix)))?;
         }
-        let (last, begun) = (self.end().file, self.env.now());
+        let last = self.end().file;
+        let begun = self.env.now();
         for number in value_format::list(&*self.disk, &self.folder, VALUES)?.into_iter().filter(|file| *file < last) {
             if is_sealed(number) {
                 self.forget(number);

@@ -103,10 +103,12 @@ impl LaneThreads {
     }
 
     fn run(self: &Arc<Self>) {
-        let (mut appender, mut kept) = (Appender::default(), None);
+        let mut appender = Appender::default();
+        let mut kept = None;
         loop {
             let mut taking = kept.take().unwrap_or_else(|| self.taking.lock());
-            let (usual, last_taken) = (self.slow_commit_time(), taking.last_taken);
+            let usual = self.slow_commit_time();
+            let last_taken = taking.last_taken;
             let is_staggered = usual.is_some() && self.store.files.scheduler().load().is_heavy();
             let spacing = usual.map(|usual| match is_staggered {
                 true => (self.median_commit_time() / IN_FLIGHT_MAX).clamp(SPACING_MIN, HEAVY_SPACING_MAX),
@@ -116,8 +118,11 @@ impl LaneThreads {
             let spacing = || spacing.map(|spacing| self.time_to_next(spacing, last_taken));
             let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing, parts) else { return };
             let _pending = self.store.writing.begin();
-            let (turn, count, begun) = (taking.taken, writes.len(), self.env.now());
-            (taking.taken, taking.last_taken) = (turn + 1, Some(begun));
+            let turn = taking.taken;
+            let count = writes.len();
+            let begun = self.env.now();
+            taking.taken = turn + 1;
+            taking.last_taken = Some(begun);
             let placed = self.place(turn, &mut writes, usual.is_some());
             match usual {
                 Some(_) => self.hand_over(taking),
@@ -176,7 +181,8 @@ impl LaneThreads {
         taking.others.get_or_insert_with(|| {
             let (running, ended) = mpsc::channel();
             for _ in 1..IN_FLIGHT_MAX {
-                let (threads, running) = (self.clone(), running.clone());
+                let threads = self.clone();
+                let running = running.clone();
                 let run = move || {
                     threads.run_supervised();
                     drop((threads, running));
@@ -230,7 +236,8 @@ impl LaneTask {
         let mut appender = Appender::default();
         while let Some(writes) = self.lane.next_commit().await {
             let _pending = self.store.writing.begin();
-            let (mut taken, mut placed) = (vec![writes], Vec::new());
+            let mut taken = vec![writes];
+            let mut placed = Vec::new();
             let mut outcome = self.write(&mut taken, &mut placed, &mut appender).await;
             let mut placed = placed.into_iter();
             for mut writes in taken {

@@ -47,7 +47,9 @@ fn golden_ring(folder: &tempfile::TempDir) -> KeyRing {
 #[test]
 fn an_envelope_opens_for_ever_and_only_in_its_place() {
     let folder = tempfile::tempdir().unwrap();
-    let (ring, batch, golden) = (golden_ring(&folder), unhex(GOLDEN_BATCH), unhex(GOLDEN_ENVELOPE));
+    let ring = golden_ring(&folder);
+    let batch = unhex(GOLDEN_BATCH);
+    let golden = unhex(GOLDEN_ENVELOPE);
     let written = store(ring.writing_key(ID.topic, 5).as_ref(), ID, &batch);
     assert_eq!((written.len(), plain_bytes(&written)), (golden.len(), batch.len()));
     for stored in [golden, written] {
@@ -63,7 +65,8 @@ fn an_envelope_opens_for_ever_and_only_in_its_place() {
 #[test]
 fn no_changed_bit_opens_whatever_the_crc_says() {
     let folder = tempfile::tempdir().unwrap();
-    let (ring, golden) = (golden_ring(&folder), unhex(GOLDEN_ENVELOPE));
+    let ring = golden_ring(&folder);
+    let golden = unhex(GOLDEN_ENVELOPE);
     // Every reader compares the length and the CRC with the bytes.
     let derived = [layout::BATCH_LENGTH..layout::LEADER_EPOCH, layout::CRC..layout::ATTRIBUTES];
     for at in (0..golden.len()).filter(|at| !derived.iter().any(|field| field.contains(at))) {
@@ -110,7 +113,8 @@ impl Rig {
     }
 
     fn append(&mut self, batch: Bytes) -> Result<(), ErrorCode> {
-        let (checked, origin) = (Checked::as_is(BatchHeader::parse(&batch).unwrap()), AppendOrigin::Client);
+        let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
+        let origin = AppendOrigin::Client;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch: 0, chunk_ms_max: -1, origin };
         self.log.append_leader(incoming, 0, |_| {}).map(drop)
     }
@@ -140,8 +144,10 @@ impl Rig {
 
 #[tokio::test]
 async fn what_leaders_and_followers_append_is_read_and_copied_as_it_came() {
-    let (ring, batches) = (ring(), [batch(0, "ab"), batch(2, "c"), batch(3, "d")]);
-    let (mut rig, mut copy) = (Rig::new(&ring), Rig::new(&ring));
+    let ring = ring();
+    let batches = [batch(0, "ab"), batch(2, "c"), batch(3, "d")];
+    let mut rig = Rig::new(&ring);
+    let mut copy = Rig::new(&ring);
     rig.append(batches[0].clone()).unwrap();
     rig.follow([&batches[1][..], &batches[2][..]].concat().into()).unwrap();
     assert_eq!(rig.read(0, 1 << 20).await.unwrap(), batches);
@@ -161,7 +167,8 @@ async fn the_same_batch_at_the_same_offset_gets_another_nonce() {
     let truncation = rig.log.plan_truncation(1).prepare().unwrap();
     assert_eq!(rig.log.truncate(truncation, |_| {}), Ok(Some(1)));
     rig.append(batch(1, "a")).unwrap();
-    let (after, nonce) = (rig.stored().await, HEADER_BYTES + 8..HEADER_BYTES + 32);
+    let after = rig.stored().await;
+    let nonce = HEADER_BYTES + 8..HEADER_BYTES + 32;
     assert_ne!(before[1][nonce.clone()], after[1][nonce]);
     assert_eq!(rig.read(1, 1 << 20).await.unwrap(), [batch(1, "a")]);
 }
@@ -203,7 +210,8 @@ async fn without_its_key_a_topic_takes_nothing_and_says_why_it_gives_nothing() {
 #[tokio::test]
 async fn an_envelope_from_outside_is_never_stored() {
     let ring = ring();
-    let (mut rig, envelope) = (Rig::new(&ring), store(ring.writing_key(ID.topic, 0).as_ref(), ID, &batch(0, "a")));
+    let mut rig = Rig::new(&ring);
+    let envelope = store(ring.writing_key(ID.topic, 0).as_ref(), ID, &batch(0, "a"));
     for generation in [Some(0), None] {
         rig.directory.log_keys().want(ID.topic, generation);
         assert_eq!(rig.append(envelope.clone()), Err(ErrorCode::CorruptMessage));

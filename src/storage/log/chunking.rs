@@ -45,7 +45,9 @@ impl PartitionLog {
             return Ok(());
         }
         let period = |chunk: &Chunk| chunk.max_timestamp.div_euclid(span_ms.max(1));
-        let (mut kept, mut changed, mut write) = (VecDeque::<Chunk>::new(), Vec::new(), Write::new());
+        let mut kept = VecDeque::<Chunk>::new();
+        let mut changed = Vec::new();
+        let mut write = Write::new();
         for chunk in std::mem::take(&mut self.closed) {
             let joins = |before: &&mut Chunk| {
                 let is_next = before.next_offset == chunk.base_offset && chunk.next_offset <= high_watermark;
@@ -55,7 +57,8 @@ impl PartitionLog {
                 kept.push_back(chunk);
                 continue;
             };
-            (before.next_offset, before.bytes) = (chunk.next_offset, before.bytes + chunk.bytes);
+            before.next_offset = chunk.next_offset;
+            before.bytes = before.bytes + chunk.bytes;
             before.max_timestamp = before.max_timestamp.max(chunk.max_timestamp);
             write.delete(Family::State, keys::numbered(RowKind::Chunk, self.number, chunk.base_offset));
             changed.push(kept.len() - 1);
@@ -102,7 +105,8 @@ impl PartitionLog {
             return Ok(());
         }
         self.is_erased = true;
-        let (first, mut write) = (self.closed.front().unwrap_or(&self.state.open).base_offset, Write::new());
+        let first = self.closed.front().unwrap_or(&self.state.open).base_offset;
+        let mut write = Write::new();
         write.delete_range(Family::Batches, (keys::batch(self.number, first.min(end)), keys::batch(self.number, end)));
         self.home.engine.submit(write)
     }
@@ -113,7 +117,8 @@ impl ChunkRead {
     pub fn split(self) -> Result<ChunkSplit, StorageFailure> {
         let whole = self.chunk;
         let range = (keys::batch(self.number, whole.base_offset), keys::batch(self.number, whole.next_offset));
-        let (mut parts, mut part) = (Vec::new(), Chunk { bytes: 0, max_timestamp: -1, ..whole });
+        let mut parts = Vec::new();
+        let mut part = Chunk { bytes: 0, max_timestamp: -1, ..whole };
         self.home.engine.scan(Family::Batches, range, &mut |key, batch| {
             let base_offset = keys::base_of_batch(self.number, key).unwrap_or(part.base_offset);
             if part.bytes > 0 && part.bytes + batch.len() as u64 > CHUNK_BYTES {

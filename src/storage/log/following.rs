@@ -50,7 +50,8 @@ impl FollowerBatches {
     /// (KAFKA-18723), and so is an incomplete last batch.
     pub fn check(fetched: Bytes, epoch: LeaderEpoch) -> Result<FollowerBatches, FollowerRefused> {
         let mut sound: Vec<(BatchHeader, Bytes, Option<EndMarker>)> = Vec::new();
-        let (mut end, mut newest) = (0, 0);
+        let mut end = 0;
+        let mut newest = 0;
         for batch in ottla_records::batches(fetched) {
             let (header, batch) = match batch {
                 Ok(whole) => whole,
@@ -75,7 +76,8 @@ impl FollowerBatches {
                 return Err(wrong("CRC mismatch"));
             }
             let marker = EndMarker::read(&batch).map_err(|error| wrong(&error.to_string()))?;
-            (end, newest) = (header.next_offset(), header.leader_epoch);
+            end = header.next_offset();
+            newest = header.leader_epoch;
             sound.push((header, batch, marker));
         }
         Ok(FollowerBatches { all: sound, is_internal: false })
@@ -151,7 +153,9 @@ impl PartitionLog {
         let origin = if is_from_coordinator { AppendOrigin::Coordinator } else { AppendOrigin::Replication };
         self.home.check_space(origin).map_err(|_| FollowerRefused::Storage(ErrorCode::KafkaStorageError))?;
         let key = self.wanted_key().map_err(FollowerRefused::Storage)?;
-        let (mut write, mut producers, mut epochs_changed) = (Write::new(), BTreeSet::new(), false);
+        let mut write = Write::new();
+        let mut producers = BTreeSet::new();
+        let mut epochs_changed = false;
         for (header, batch, marker) in &batches.all {
             // A slice would keep the whole response in memory, with the batches of other directories.
             let batch = self.unshared(batch.clone(), key.as_ref()).freeze();
@@ -226,7 +230,8 @@ impl PartitionLog {
     /// Prepares to truncate the log so that it ends at `to`, which is above its start. Everything appended must be on
     /// disk.
     pub fn plan_truncation(&self, to: Offset) -> TruncationPlan {
-        let (mut replay_from, mut bytes) = (to, 0);
+        let mut replay_from = to;
+        let mut bytes = 0;
         for chunk in self.last_chunks(to) {
             if bytes >= REPLAYED_BYTES_MAX {
                 break;
@@ -235,7 +240,9 @@ impl PartitionLog {
             replay_from = chunk.base_offset;
         }
         let last = [self.last_chunks(to).next(), self.last_chunks(to).nth(1)];
-        let (home, number, log_end) = (self.home.clone(), self.number, self.state.log_end);
+        let home = self.home.clone();
+        let number = self.number;
+        let log_end = self.state.log_end;
         TruncationPlan { home, number, to, log_end, last, replay_from }
     }
 
@@ -317,8 +324,11 @@ impl PartitionLog {
         write.delete_range(Family::Batches, (keys::batch(self.number, 0), keys::batches_end(self.number)));
         let id = self.state.id;
         self.state = state::LogState::new(id);
-        (self.state.log_start, self.state.log_end, self.state.high_watermark) = (offset, offset, offset);
-        (self.state.open.base_offset, self.state.open.next_offset) = (offset, offset);
+        self.state.log_start = offset;
+        self.state.log_end = offset;
+        self.state.high_watermark = offset;
+        self.state.open.base_offset = offset;
+        self.state.open.next_offset = offset;
         self.closed.clear();
         self.is_erased = false;
         self.open_since = -1;

@@ -113,10 +113,16 @@ impl CopyRead {
     /// Reads whole batches. Blocking.
     pub fn run(self) -> Result<Copied, ReadFailure> {
         let CopyRead { home, number, id, epochs, from, up_to } = self;
-        let (mut batches, mut bytes, mut to) = (Batches::new(), 0, from);
+        let mut batches = Batches::new();
+        let mut bytes = 0;
+        let mut to = from;
         while to < up_to && bytes < STEP_BYTES {
-            let (home, epochs, bytes_max) = (home.clone(), epochs.clone(), STEP_BYTES - bytes);
-            let (may_have_aborted, at_least_one, from) = (false, true, to);
+            let home = home.clone();
+            let epochs = epochs.clone();
+            let bytes_max = STEP_BYTES - bytes;
+            let may_have_aborted = false;
+            let at_least_one = true;
+            let from = to;
             let read = ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one };
             let found = read.run()?;
             let Some(last) = found.last() else {
@@ -212,7 +218,8 @@ impl PartitionLog {
 
     /// The batches from `from` to the log end, if they are few and in the tail cache.
     pub fn rest(&self, from: Offset) -> Option<Copied> {
-        let (to, mut bytes) = (self.state.log_end, 0);
+        let to = self.state.log_end;
+        let mut bytes = 0;
         // A miss would grow the tail cache, which is not worthwhile for a copy that is far behind.
         for chunk in self.closed.iter().chain([&self.state.open]).rev().take_while(|chunk| chunk.next_offset > from) {
             bytes += chunk.bytes;
@@ -254,7 +261,8 @@ impl PartitionLog {
             self.state.open.base_offset = self.state.open.base_offset.min(first.base_offset);
         }
         for (header, batch) in batches {
-            let (base, next) = (header.base_offset, header.next_offset());
+            let base = header.base_offset;
+            let next = header.next_offset();
             let known = (header.max_timestamp != NO_TIMESTAMP).then_some(header.max_timestamp);
             let timestamp = known.unwrap_or_else(|| log.arrival_of(base));
             let span = (base.min(self.state.log_end), next);

@@ -46,7 +46,8 @@ impl FirstChunk {
         &self,
         aborted: Vec<AbortedTransaction>,
     ) -> Result<(Vec<AbortedTransaction>, Vec<AbortedTransaction>), StorageFailure> {
-        let (mut ended, mut torn) = (Vec::new(), Vec::new());
+        let mut ended = Vec::new();
+        let mut torn = Vec::new();
         for transaction in aborted {
             let [from, to] = [0, 1].map(|more| keys::batch(self.number, transaction.last_offset + more));
             let mut has_marker = false;
@@ -116,7 +117,8 @@ impl PartitionLog {
         let base_offset = headers.first().map_or(from, |header| header.base_offset.min(from));
         let mut chunks = vec![Chunk { base_offset, next_offset: to, bytes: 0, max_timestamp: -1 }];
         // A gap is the work of a compaction, and no damage.
-        let (mut end, mut has_gap) = (base_offset, false);
+        let mut end = base_offset;
+        let mut has_gap = false;
         for (header, batch) in headers.iter().zip(&batches) {
             let stored = envelope::store(key.as_ref().filter(|_| !header.is_control()), self.state.id, batch);
             if let Some(full) =
@@ -147,7 +149,8 @@ impl PartitionLog {
             self.aborted.note_stored();
         }
         self.epochs.extend_back(epoch, from);
-        (self.state.log_start, self.is_erased) = (from, false);
+        self.state.log_start = from;
+        self.is_erased = false;
         // The tail cache may still have batches from before the old log start, but not their aborted transactions.
         self.home.tail.forget_below(self.number, to);
         self.put_epochs(&mut write);
@@ -157,7 +160,8 @@ impl PartitionLog {
 
     /// Makes the first chunk begin at the log start.
     fn cut_first_chunk(&mut self, excess_bytes: u64, write: &mut Write) {
-        let (log_start, is_closed) = (self.state.log_start, !self.closed.is_empty());
+        let log_start = self.state.log_start;
+        let is_closed = !self.closed.is_empty();
         write.delete_range(Family::Batches, (keys::batch(self.number, 0), keys::batch(self.number, log_start)));
         self.state.bytes = self.state.bytes.saturating_sub(excess_bytes);
         let first = self.closed.front_mut().unwrap_or(&mut self.state.open);

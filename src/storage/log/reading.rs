@@ -150,7 +150,8 @@ impl ColdRead {
     pub fn run(&self) -> Result<Batches, ReadFailure> {
         let range = (keys::batch(self.number, 0), keys::batch(self.number, self.up_to));
         let mut found: Batches = Vec::new();
-        let (mut bytes, mut broken) = (0, None);
+        let mut bytes = 0;
+        let mut broken = None;
         let at = keys::batch(self.number, self.from);
         self.home.engine.batches_from_floor(range, at, self.bytes_max, &mut |key, value| {
             // The check is cheapest here, since the bytes are copied to the socket next.
@@ -185,7 +186,8 @@ impl ColdRead {
         // The last offset is used because the history starts at the log start, which may be inside the first batch.
         match self.epochs.epoch_of(header.last_offset()) {
             Some(epoch) if epoch != header.leader_epoch => {
-                let (base, found) = (header.base_offset, header.leader_epoch);
+                let base = header.base_offset;
+                let found = header.leader_epoch;
                 Err(format!(
                     "partition storage ID {}: the batch at offset {base} has leader epoch {found}, expected {epoch}",
                     self.number

@@ -45,7 +45,8 @@ pub(crate) fn reconcile(
     affected: &[BatchRange],
     loss: &IndexLoss,
 ) -> Result<Write, StorageFailure> {
-    let (mut write, mut unused_from) = (Write::new(), 0);
+    let mut write = Write::new();
+    let mut unused_from = 0;
     for log in logs {
         let is_lost = |kind| loss.gaps.iter().any(|gap| gap.overlaps(Family::State, keys::log_range(kind, log.number)));
         let kinds = [RowKind::Epochs, RowKind::Chunk, RowKind::Producer, RowKind::Cleaned];
@@ -62,7 +63,8 @@ pub(crate) fn reconcile(
             restore_aborted(log, loss, &mut write)?;
         }
         let is_affected = |from: (LogNumber, u64), to| affected.iter().any(|it| *it.start() <= to && from <= *it.end());
-        let (first, end) = (log.closed.front().unwrap_or(&log.state.open).base_offset, log.state.log_end);
+        let first = log.closed.front().unwrap_or(&log.state.open).base_offset;
+        let end = log.state.log_end;
         if is_affected((unused_from, 0), (log.number, first as u64)) {
             write.delete_range(Family::Batches, (keys::batch(unused_from, 0), keys::batch(log.number, first)));
         }
@@ -83,8 +85,11 @@ pub(crate) fn reconcile(
 /// Compares the batches of a chunk with its row, and puts a marker in the place of those that are missing or obsolete.
 fn mark_missing(log: &PartitionLog, chunk: &Chunk, write: &mut Write) -> Result<(), StorageFailure> {
     let start = chunk.base_offset.max(log.state.log_start);
-    let (mut bytes, mut next, mut holes) = (0, start, Vec::<Range<Offset>>::new());
-    let (mut is_ordered, mut sizes) = (true, Vec::new());
+    let mut bytes = 0;
+    let mut next = start;
+    let mut holes = Vec::<Range<Offset>>::new();
+    let mut is_ordered = true;
+    let mut sizes = Vec::new();
     log.home.engine.inspect(log.number, (chunk.base_offset, chunk.next_offset), &mut |base, stored| {
         let header = match stored {
             StoredBatch::Sound(batch) if base >= chunk.base_offset => BatchHeader::parse(&batch).ok(),
@@ -114,7 +119,8 @@ fn mark_missing(log: &PartitionLog, chunk: &Chunk, write: &mut Write) -> Result<
         _ => std::iter::once(chunk.base_offset..chunk.next_offset).collect(),
     };
     for offsets in missing.into_iter().filter(|offsets| !offsets.is_empty()) {
-        let (from, to) = (keys::batch(log.number, offsets.start), keys::batch(log.number, offsets.end));
+        let from = keys::batch(log.number, offsets.start);
+        let to = keys::batch(log.number, offsets.end);
         write.delete_range(Family::Batches, (from, to));
         write.put(Family::Batches, from, MARKER);
     }

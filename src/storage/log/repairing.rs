@@ -94,7 +94,8 @@ impl LogSnapshot {
     /// Blocking.
     pub fn inspect(&self, mut suspects: Vec<Range<Offset>>) -> Result<Vec<DamagedExtent>, StorageFailure> {
         suspects.sort_by_key(|suspect| suspect.start);
-        let (mut found, mut reached) = (Vec::new(), -1);
+        let mut found = Vec::new();
+        let mut reached = -1;
         for suspect in suspects {
             if suspect.end > reached {
                 reached = self.inspect_range(suspect.start.max(reached).max(0)..suspect.end, &mut found)?;
@@ -107,7 +108,9 @@ impl LogSnapshot {
     /// Returns the base offset of the first batch that it has not looked at.
     fn inspect_range(&self, suspect: Range<Offset>, found: &mut Vec<DamagedExtent>) -> Result<Offset, StorageFailure> {
         let end = self.offsets.end;
-        let (mut reached, mut bytes_past, mut extent_bytes) = (end, 0, 0);
+        let mut reached = end;
+        let mut bytes_past = 0;
+        let mut extent_bytes = 0;
         self.home.engine.inspect(self.number, (suspect.start.min(end), end), &mut |base, stored| {
             let (is_sound, bytes) = self.judge(stored);
             let mut open = found.last_mut().filter(|extent| extent.offsets.end == end);
@@ -137,8 +140,8 @@ impl LogSnapshot {
         match stored {
             StoredBatch::Damaged(bytes) => (false, bytes.filter(|bytes| *bytes >= HEADER_BYTES as u64)),
             StoredBatch::Sound(batch) => {
-                let (bytes, fits) =
-                    (batch.len() as u64, BatchHeader::parse(&batch).is_ok_and(|it| self.has_epoch_of(&it)));
+                let bytes = batch.len() as u64;
+                let fits = BatchHeader::parse(&batch).is_ok_and(|it| self.has_epoch_of(&it));
                 (fits && matches!(self.cipher.open(batch), Ok(_) | Err(KeyError::Retired(_))), Some(bytes))
             }
         }
@@ -160,8 +163,11 @@ impl LogSnapshot {
         if live.is_empty() || sabotage::on_in_repair(RepairSabotage::ReplacementUnchecked) {
             return true;
         }
-        let (mut next, mut bytes, mut envelope_bytes) = (extent.offsets.start, 0, 0);
-        let (mut is_contiguous, mut is_whole) = (true, true);
+        let mut next = extent.offsets.start;
+        let mut bytes = 0;
+        let mut envelope_bytes = 0;
+        let mut is_contiguous = true;
+        let mut is_whole = true;
         for batch in batches {
             let Ok(header) = BatchHeader::parse(batch) else { return false };
             let is_sound = header.magic == ottla_records::MAGIC && ottla_records::crc_matches(batch);
@@ -172,7 +178,8 @@ impl LogSnapshot {
             }
             is_contiguous &= header.base_offset <= next.max(live.start);
             is_whole &= i64::from(header.records_count) == header.next_offset() - header.base_offset;
-            (next, bytes) = (header.next_offset(), bytes + batch.len() as u64);
+            next = header.next_offset();
+            bytes = bytes + batch.len() as u64;
             envelope_bytes += if header.is_control() { 0 } else { ENVELOPE_BYTES as u64 };
         }
         let Some(cleaned_to) = self.cleaned_to else {
@@ -193,7 +200,8 @@ impl LogSnapshot {
             Ok((BatchHeader::parse(&stored).map_err(|error| error.to_string())?, stored))
         };
         let batches: Vec<(BatchHeader, Bytes)> = batches.iter().map(store).collect::<Result<_, String>>()?;
-        let (offsets, mut spent_markers) = (extent.offsets.clone(), Vec::new());
+        let offsets = extent.offsets.clone();
+        let mut spent_markers = Vec::new();
         let visited = visit_aborted(&self.home.engine, self.number, (offsets.start, offsets.end), &mut |aborted| {
             let has_marker =
                 batches.iter().any(|(it, _)| it.base_offset == aborted.last_offset && it.records_count > 0);
@@ -213,7 +221,8 @@ impl LogSnapshot {
         let bytes_in = |offsets: Range<Offset>| -> u64 {
             batches.iter().filter(|(it, _)| offsets.contains(&it.base_offset)).map(|(_, it)| it.len() as u64).sum()
         };
-        let (mut growth, Range { start, end }) = (Vec::new(), extent.offsets.clone());
+        let mut growth = Vec::new();
+        let Range { start, end } = extent.offsets.clone();
         if extent.bytes == Some(bytes_in(start..end)) {
             return Ok(growth);
         }
@@ -244,12 +253,14 @@ impl Splice {
         if log.cipher().wanted_key_id().ok() != Some(key_id) {
             return Err("the topic's encryption key has changed".into());
         }
-        let (mut write, log_start) = (Write::new(), log.state.log_start);
+        let mut write = Write::new();
+        let log_start = log.state.log_start;
         write.delete_range(
             Family::Batches,
             (keys::batch(log.number, offsets.start), keys::batch(log.number, offsets.end)),
         );
-        let (mut next, mut has_gap) = (offsets.start.max(log_start), false);
+        let mut next = offsets.start.max(log_start);
+        let mut has_gap = false;
         for (header, batch) in batches.into_iter().filter(|(header, _)| header.next_offset() > log_start) {
             (next, has_gap) = (header.next_offset(), has_gap || header.base_offset > next);
             log.home.reserve.note(batch.len() as u64);

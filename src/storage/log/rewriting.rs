@@ -61,7 +61,8 @@ impl PartitionLog {
 
     /// Begins a pass, unless one is under way. The counts of the jobs below `oldest_open` are forgotten.
     pub fn begin_rewrite(&mut self, goal: RewriteGoal, oldest_open: u32) -> RewritePass {
-        let (progress, up_to) = (self.rewritten.get_or_insert_default(), self.state.log_end);
+        let progress = self.rewritten.get_or_insert_default();
+        let up_to = self.state.log_end;
         progress.removed.retain(|order, _| *order >= oldest_open);
         let pass = progress.pass.get_or_insert(RewritePass { goal, next: 0, up_to });
         // Behind a truncation lie new appends, which a step would replace before they are on disk.
@@ -74,7 +75,8 @@ impl PartitionLog {
         let pass = self.rewritten().pass?;
         let after = self.closed.partition_point(|chunk| chunk.next_offset <= pass.next);
         let chunk = self.closed.get(after).unwrap_or(&self.state.open);
-        let (from, up_to) = (pass.next.max(chunk.base_offset), pass.up_to.min(chunk.next_offset));
+        let from = pass.next.max(chunk.base_offset);
+        let up_to = pass.up_to.min(chunk.next_offset);
         (from < up_to).then(|| RewriteRead {
             home: self.home.clone(),
             number: self.number,
@@ -137,7 +139,8 @@ impl PartitionLog {
         let is_new = self.state.log_end == 0 && self.rewritten.is_none();
         self.change_rewritten(|progress| {
             if is_new {
-                (progress.reached, progress.is_wholly_encrypted) = (goal, goal.is_encrypted);
+                progress.reached = goal;
+                progress.is_wholly_encrypted = goal.is_encrypted;
             } else if !goal.is_encrypted {
                 progress.forget_encryption();
             }
@@ -168,7 +171,8 @@ impl PartitionLog {
     }
 
     fn change_rewritten(&mut self, change: impl FnOnce(&mut RewriteProgress)) -> Result<(), StorageFailure> {
-        let (mut progress, mut write) = (self.rewritten().clone(), Write::new());
+        let mut progress = self.rewritten().clone();
+        let mut write = Write::new();
         change(&mut progress);
         if progress == *self.rewritten() {
             return Ok(());
@@ -197,7 +201,9 @@ impl RewriteRead {
     /// Reads about a megabyte, takes out what `erasures` name, and encrypts again what is plain though the log is
     /// encrypted, or has a key of a generation below `retired_below`. Blocking.
     pub fn run(self, erasures: &Erasures, retired_below: u32) -> Result<RewrittenRun, String> {
-        let (from, to, (batches, removed)) = (self.from, self.up_to, Default::default());
+        let from = self.from;
+        let to = self.up_to;
+        let (batches, removed) = Default::default();
         let mut run = RewrittenRun { from, to, batches, bytes_before: 0, is_changed: false, removed };
         let mut broken = None;
         let range = (keys::batch(self.number, from), keys::batch(self.number, to));

@@ -24,7 +24,8 @@ struct Rig {
 
 fn home(disk: &MemoryDisk) -> Arc<LogHome> {
     let engine = Engine::in_memory(&Env::real(), disk, &OPTIONS);
-    let (tail, reserve) = (Arc::new(TailCache::new(1 << 20)), Arc::new(Reserve::new(0)));
+    let tail = Arc::new(TailCache::new(1 << 20));
+    let reserve = Arc::new(Reserve::new(0));
     Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve })
 }
 
@@ -50,7 +51,8 @@ impl Rig {
 
     /// Appends a batch as a coordinator does.
     async fn append(&mut self, batch: Bytes) -> Offset {
-        let (checked, origin) = (Checked::as_is(BatchHeader::parse(&batch).unwrap()), AppendOrigin::Coordinator);
+        let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
+        let origin = AppendOrigin::Coordinator;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch: 0, chunk_ms_max: EACH_BATCH, origin };
         let (done, told) = told_of_disk();
         let appended = self.log.append_leader(incoming, self.high_watermark, done).unwrap();

@@ -32,7 +32,8 @@ impl Producers {
             producer.last_offset().max(producer.ended.map(|ended| ended.marker_offset)) >= Some(offset)
         };
         let touched = self.iter().filter(|(_, producer)| is_touched(producer)).map(|(id, _)| id).collect();
-        let (mut before, mut out) = (self.clone(), Vec::new());
+        let mut before = self.clone();
+        let mut out = Vec::new();
         before.rewind(offset, &touched, Producers::new());
         for row in before.iter().filter_map(|(id, _)| before.encode_one(id)) {
             out.extend((row.len() as u32).to_be_bytes().into_iter().chain(row));

@@ -57,7 +57,9 @@ mod tests {
 
     #[test]
     fn a_batch_that_is_held_keeps_its_bytes_and_holds_up_no_other_slab() {
-        let (mut slabs, mut cached, mut held) = (Slabs::default(), VecDeque::<Bytes>::new(), Vec::new());
+        let mut slabs = Slabs::default();
+        let mut cached = VecDeque::<Bytes>::new();
+        let mut held = Vec::new();
         for number in 0..5000 {
             let mut batch = slabs.take(BATCH_BYTES, cached.len() * BATCH_BYTES);
             assert_eq!((batch.len(), batch.capacity()), (0, BATCH_BYTES));

@@ -34,7 +34,9 @@ impl ScriptedStore {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("store"));
         let answers = answers.iter().rev().map(|(status, body)| (*status, body.to_string().into())).collect();
         let store = Arc::new(ScriptedStore { answers: Mutex::new(answers), ..ScriptedStore::default() });
-        let (listener, server, tasks) = (env.net().bind("store", 80).await.unwrap(), Arc::clone(&store), env.clone());
+        let listener = env.net().bind("store", 80).await.unwrap();
+        let server = Arc::clone(&store);
+        let tasks = env.clone();
         env.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 server.connections.fetch_add(1, Ordering::Relaxed);

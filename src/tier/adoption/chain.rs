@@ -62,7 +62,8 @@ impl FoundRuns {
 
     /// The first offset of the last runs of a log that follow each other without a gap.
     pub fn start_of(&self, id: TopicIdPartition) -> Option<Offset> {
-        let (mut start, mut end) = (None, Offset::MIN);
+        let mut start = None;
+        let mut end = Offset::MIN;
         for ((_, from), runs) in self.runs.range((id, 0)..=(id, Offset::MAX)) {
             start = if *from > end { Some(*from) } else { start };
             end = runs.iter().map(|run| run.to).fold(end, Offset::max);
@@ -72,7 +73,8 @@ impl FoundRuns {
 
     /// The runs of a log: the known ones whose packs exist, and found ones for the rest. `spare` are candidates too.
     pub fn chain(&self, known: &KnownRuns<'_>, spare: &[Run], exists: &dyn Fn(PackId) -> bool) -> Vec<Run> {
-        let (mut chain, mut at) = (Vec::<Run>::new(), known.covered.start);
+        let mut chain = Vec::<Run>::new();
+        let mut at = known.covered.start;
         while at < known.end_max {
             let own = known.runs.get(known.runs.partition_point(|run| run.to <= at));
             let next = match own.filter(|own| own.from == at && exists(own.pack)) {
@@ -131,10 +133,12 @@ mod tests {
     ) {
         let run =
             |&(pack, from, to, epoch)| Run { pack: KafkaUuid(pack), from, to, epoch, length: 1, ..Run::default() };
-        let (runs, mut tables): (Vec<Run>, _) = (known.iter().map(run).collect(), FoundRuns::default());
+        let runs: Vec<Run> = known.iter().map(run).collect();
+        let mut tables = FoundRuns::default();
         tables.add(found.iter().map(|it| (ID, run(it))).collect());
         let covered = 0..runs.last().map_or(0, |last| last.to);
-        let (end_max, takes_any_epoch) = (if extends { Offset::MAX } else { covered.end }, extends);
+        let end_max = if extends { Offset::MAX } else { covered.end };
+        let takes_any_epoch = extends;
         let known = KnownRuns {
             id: ID,
             runs: &runs,

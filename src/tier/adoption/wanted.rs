@@ -68,7 +68,8 @@ impl WantedLog {
     }
 
     fn raise_start(mut self, start: Offset) -> WantedLog {
-        (self.start, self.end) = (self.start.max(start), self.end.max(start));
+        self.start = self.start.max(start);
+        self.end = self.end.max(start);
         self.runs.retain(|run| run.to > start);
         self.span.take_if(|span| span.to <= start);
         self
@@ -76,7 +77,8 @@ impl WantedLog {
 
     /// The part below `end`, which lies after its start.
     fn cut(mut self, end: Offset) -> WantedLog {
-        (self.end, self.runs) = (end, cut_runs(&self.runs, end));
+        self.end = end;
+        self.runs = cut_runs(&self.runs, end);
         if let Some(span) = self.span.as_mut().filter(|span| span.to > end).map(Arc::make_mut) {
             span.to = end;
             span.epochs.retain(|(_, from)| *from < end);
@@ -92,24 +94,29 @@ impl WantedLog {
         let mut earlier = cut_runs(&own.runs, self.runs_from());
         let gap = earlier.last().map_or(own.start, |run| run.to)..self.runs_from();
         earlier.extend((!gap.is_empty()).then(|| missing_run(gap, earlier.last())));
-        (self.start, self.runs) = (own.start, [earlier, self.runs].concat());
+        self.start = own.start;
+        self.runs = [earlier, self.runs].concat();
         self
     }
 
     /// Deals with the runs whose packs do not exist: the log ends before them if this broker can upload them again.
     fn settle_losses(&mut self, sources: &AdoptionSources<'_>, id: TopicIdPartition) {
         let newer = sources.newer.filter(|_| sources.scope.extends()).and_then(|newer| newer.tier.tiered(id));
-        let (local, exists, deleted_to) = ((sources.local)(id), sources.exists, newer.map_or(0, |it| it.start));
+        let local = (sources.local)(id);
+        let exists = sources.exists;
+        let deleted_to = newer.map_or(0, |it| it.start);
         let local_start = local.as_ref().map_or(0, |it| it.start).max(self.start);
         let is_only_local = |run: &Run| !exists(run.pack) && run.to > local_start;
         let has_all = local.is_some_and(|it| self.end <= it.end);
         if let Some(first) = self.runs.iter().position(is_only_local).filter(|_| has_all) {
             let partition = sources.own.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
-            let (end, leader) = (self.runs[first].from.max(local_start), partition.and_then(|it| it.leader));
+            let end = self.runs[first].from.max(local_start);
+            let leader = partition.and_then(|it| it.leader);
             // Another leader may lack the records of a run that exists.
             let undoes_deletion = end < deleted_to && leader == Some(sources.keeper);
             if undoes_deletion || self.runs[first..].iter().all(is_only_local) {
-                (self.end, self.runs) = (end, cut_runs(&self.runs, end));
+                self.end = end;
+                self.runs = cut_runs(&self.runs, end);
                 self.runs.retain(|run| run.to > self.start);
             }
         }
@@ -169,7 +176,9 @@ impl WantedManifest {
         sources: &AdoptionSources<'_>,
         found: &FoundRuns,
     ) -> Vec<(TopicIdPartition, Range<Offset>)> {
-        let (own, extends, mut missing) = (sources.own, sources.scope.extends(), Vec::new());
+        let own = sources.own;
+        let extends = sources.scope.extends();
+        let mut missing = Vec::new();
         for topic in own.topics.iter().filter(|topic| extends && is_tiered(own, topic)) {
             for id in
                 (0..topic.partitions.len() as i32).map(|partition| TopicIdPartition { topic: topic.id, partition })
@@ -220,7 +229,8 @@ impl WantedManifest {
 
     /// The records that make this the manifest of the cluster, in groups that each leave it consistent.
     pub fn records(&self, sources: &AdoptionSources<'_>, found: &FoundRuns) -> Vec<Vec<ClusterRecord>> {
-        let (own, packs) = (&sources.own.tier, self.packs(sources, found));
+        let own = &sources.own.tier;
+        let packs = self.packs(sources, found);
         let is_new = |(id, _): &(&PackId, &Pack)| own.pack(**id).is_none_or(|pack| pack.state != PackState::Committed);
         let added = packs.iter().filter(is_new).map(|(id, pack)| pack.record(*id));
         let keys = self.keys(sources).into_iter().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
@@ -303,7 +313,8 @@ impl WantedManifest {
 }
 
 fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
-    let (own, newer) = (WantedLog::of(sources.own, id), sources.newer.and_then(|newer| WantedLog::of(newer, id)));
+    let own = WantedLog::of(sources.own, id);
+    let newer = sources.newer.and_then(|newer| WantedLog::of(newer, id));
     let has_other_indexes = sources.newer.is_some() || sources.scope.is_rebuild();
     let unusable = if sources.scope.is_rebuild() { &BTreeSet::new() } else { sources.indexed };
     let as_it_is = |own: WantedLog| if has_other_indexes { own.without_indexes(unusable) } else { own };
@@ -327,7 +338,8 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
         if taken.span.is_none() && log.start < taken.start {
             // What the owner has deleted since is served as long as its packs, or the local log, have it.
             let earlier = cut_runs(&log.runs, taken.runs_from());
-            (taken.start, taken.runs) = (log.start, [earlier, taken.runs].concat());
+            taken.start = log.start;
+            taken.runs = [earlier, taken.runs].concat();
         }
         let later = log.runs.iter().filter(|run| run.to > end);
         taken.runs.extend(later.map(|run| if run.from < end { missing_run(end..run.to, Some(run)) } else { *run }));

@@ -80,7 +80,8 @@ async fn are_listed(client: &KafkaClient, acls: &[Acl], expected: bool) -> Resul
 
 /// Finds the ACLs of one pattern.
 pub fn pattern_filter(pattern: &ResourcePattern) -> AclFilter {
-    let (resource_type, name) = (Some(pattern.resource_type), Some(pattern.name.clone()));
+    let resource_type = Some(pattern.resource_type);
+    let name = Some(pattern.name.clone());
     AclFilter { resource_type, name, name_match: NameMatch::Exactly(pattern.pattern_type), ..ALL_ACLS }
 }
 
@@ -90,7 +91,8 @@ pub fn exact_filter(acl: &Acl) -> AclFilter {
 }
 
 pub fn cluster_pattern() -> ResourcePattern {
-    let (resource_type, pattern_type) = (ResourceType::Cluster, PatternType::Literal);
+    let resource_type = ResourceType::Cluster;
+    let pattern_type = PatternType::Literal;
     ResourcePattern { resource_type, pattern_type, name: CLUSTER_NAME.into() }
 }
 
@@ -128,7 +130,8 @@ pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
             "Principal '{principal}' would not match any client: the type is case-sensitive and must be {known}"
         ));
     }
-    let (word, possible) = (resource_word(pattern.resource_type), pattern.resource_type.operations());
+    let word = resource_word(pattern.resource_type);
+    let possible = pattern.resource_type.operations();
     if *operation != Operation::All && !possible.contains(operation) {
         let possible: Vec<String> = possible.iter().map(|operation| operation_word(*operation)).collect();
         let operation = operation_word(*operation);
@@ -197,7 +200,9 @@ mod tests {
             let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
             check_new_acl(&allowing(principal, operation, &pattern)).err().unwrap_or_default()
         };
-        let (read, literal, prefixed) = (Operation::Read, PatternType::Literal, PatternType::Prefixed);
+        let read = Operation::Read;
+        let literal = PatternType::Literal;
+        let prefixed = PatternType::Prefixed;
         assert_eq!(why("User:CN=a,O=b", read, literal, "*") + &why("Robot:a", Operation::All, prefixed, "a"), "");
         assert!(why("alice", read, literal, "a").contains("Invalid principal"));
         assert!(why("user:alice", read, literal, "a").contains("must be User"));

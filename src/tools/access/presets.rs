@@ -156,7 +156,8 @@ impl RolePreset {
     /// The ACLs of a role. A scope that lacks something, or has something that would be ignored, is refused.
     pub fn acls(&self, role: &str, scope: &RoleScope) -> Result<BTreeSet<Acl>, String> {
         check_role_name(role)?;
-        let (preset, principal) = (self.name, format!("{ROLE}:{role}"));
+        let preset = self.name;
+        let principal = format!("{ROLE}:{role}");
         if self.is_cluster_wide() && !(scope.prefixes.is_empty() && scope.names.is_empty()) {
             return Err(format!(
                 "The {preset} preset applies to the whole cluster and does not accept prefixes or resource names"
@@ -164,7 +165,8 @@ impl RolePreset {
         }
         let mut acls = BTreeSet::new();
         for (resource_type, operations) in self.rights() {
-            let (patterns, word) = (self.patterns(resource_type, scope), resource_word(resource_type));
+            let patterns = self.patterns(resource_type, scope);
+            let word = resource_word(resource_type);
             if patterns.is_empty() && self.needs.contains(&resource_type) {
                 return Err(format!(
                     "The {preset} preset requires a prefix or a {word} name. Use * to match all names"
@@ -220,7 +222,8 @@ mod tests {
 
     #[test]
     fn a_scope_that_does_not_fit_is_refused() {
-        let (topic, group) = ((ResourceType::Topic, "t"), (ResourceType::Group, "g"));
+        let topic = (ResourceType::Topic, "t");
+        let group = (ResourceType::Group, "g");
         assert_eq!(acls("DeveloperRead", &[], &[topic, group]).unwrap().len(), 6);
         assert!(acls("reader", &[], &[topic]).unwrap_err().contains("or a group name"));
         assert!(acls("writer", &[], &[topic, group]).unwrap_err().contains("no group permissions"));

@@ -78,7 +78,8 @@ impl UserRights {
             |acl: &&Acl| RoleMembership::of_acl(&acl.pattern, &acl.rule).is_some_and(|it| it.member == principal);
         let acls = access.acls.iter().filter(applies).cloned().collect();
         let bequest = access.acls.iter().filter(|acl| is_own(acl) || makes_member(acl)).cloned().collect();
-        (user.own_acls, user.roles) = (access.acls.iter().filter(is_own).count(), facts.roles);
+        user.own_acls = access.acls.iter().filter(is_own).count();
+        user.roles = facts.roles;
         Ok(UserRights { user, has_authorizer: true, is_super_user: facts.is_super_user, acls, bequest })
     }
 }
@@ -110,7 +111,8 @@ pub async fn set_password(
     }
     // A request may name a user only once.
     for &(mechanism, iterations) in &wanted {
-        let (user, password) = (name.to_owned(), password.clone());
+        let user = name.to_owned();
+        let password = password.clone();
         client.alter_users(&[UserChange::Set { user, mechanism, iterations, password }]).await?;
     }
     await_credentials(client, name, wanted.len()).await;

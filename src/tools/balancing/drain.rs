@@ -38,7 +38,8 @@ impl Leavers {
         if leavers.absent.is_empty() {
             return Ok(leavers);
         }
-        let (absent, known) = (subject(&leavers.absent), Vec::from_iter(report.brokers.iter().map(|it| it.id)));
+        let absent = subject(&leavers.absent);
+        let known = Vec::from_iter(report.brokers.iter().map(|it| it.id));
         Err(BalancingError::NotFound(format!("{absent} not in this cluster, which has {}", named("broker", &known))))
     }
 

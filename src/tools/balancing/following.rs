@@ -27,7 +27,8 @@ pub async fn follow(
     is_over: impl Fn(&BalancingReport) -> bool,
     mut show: impl FnMut(Result<&BalancingReport, &ClientError>),
 ) -> Result<BalancingReport, BalancingError> {
-    let (env, client) = (client.env(), client.with_retries(QUIET_RETRIES));
+    let env = client.env();
+    let client = client.with_retries(QUIET_RETRIES);
     let mut answered = env.now();
     loop {
         let asked = env.now();

@@ -51,7 +51,8 @@ mod tests {
                 planned_replicas,
                 ..BrokerBalance::default()
             });
-            let (brokers, under_way) = (brokers.collect(), under_way.to_vec());
+            let brokers = brokers.collect();
+            let under_way = under_way.to_vec();
             let report = BalancingReport { brokers, under_way, bytes_left: 600, ..BalancingReport::default() };
             least_time_ms(&BalancingReport { throttle_bytes_per_second: 10, ..report }) / 1000
         };

@@ -43,7 +43,8 @@ fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32
     };
     let silent = Vec::from_iter(staying.iter().filter(|voter| !voter.answers).map(|voter| voter.node));
     if silent.len() * 2 >= staying.len() {
-        let (id, silent) = (next.node, named("voter", &silent));
+        let id = next.node;
+        let silent = named("voter", &silent);
         let why = format!("Cannot remove voter {id}: the quorum would lose its majority with {silent} unreachable");
         return Err(ClientError::Unavailable { code: ErrorCode::BrokerNotAvailable, why });
     }

@@ -43,7 +43,8 @@ pub fn size(moved: &PartitionMove) -> Option<u64> {
 /// What the plan still moves, and how long that takes.
 pub fn work_left(report: &BalancingReport) -> String {
     let partitions = counted(report.partitions_left, "partition");
-    let (replicas, bytes) = (counted(report.replicas_left, "replica"), byte_size(report.bytes_left));
+    let replicas = counted(report.replicas_left, "replica");
+    let bytes = byte_size(report.bytes_left);
     let time = match least_time_ms(report) {
         ..1000 => String::new(),
         ms => format!(", which takes at least {} at {}/s", time_span(ms), byte_size(report.throttle_bytes_per_second)),
@@ -58,7 +59,8 @@ pub fn work_left(report: &BalancingReport) -> String {
 
 /// [`work_left`] for one line of a terminal.
 pub fn progress(report: &BalancingReport) -> String {
-    let (left, moving) = (counted(report.partitions_left, "partition"), report.under_way.len());
+    let left = counted(report.partitions_left, "partition");
+    let moving = report.under_way.len();
     let time = Some(least_time_ms(report)).filter(|ms| *ms >= 1000).map(|ms| format!(", at least {}", time_span(ms)));
     format!(
         "{left} remaining, {moving} in progress, {} to copy{}",

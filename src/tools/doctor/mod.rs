@@ -48,7 +48,8 @@ pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport
     let (checks, cluster, replicas) = Default::default();
     let mut probes = probes::Probes { connector, client, served, checks, cluster, replicas };
     probes.run(target).await;
-    let (checks, cluster) = (probes.checks, probes.cluster);
+    let checks = probes.checks;
+    let cluster = probes.cluster;
     let address = format!("{}:{}", target.address.host, target.address.port);
     Ok(ProbeReport { address, cluster, features, apis, checks })
 }

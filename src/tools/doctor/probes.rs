@@ -50,7 +50,8 @@ pub(super) struct Probes<'a> {
 }
 
 fn expect(code: i16, expected: ErrorCode) -> Result<(), String> {
-    let (name, wanted) = (ErrorCode::from_code(code), expected.code());
+    let name = ErrorCode::from_code(code);
+    let wanted = expected.code();
     if code == wanted {
         Ok(())
     } else {
@@ -137,14 +138,16 @@ impl Probes<'_> {
     }
 
     async fn order(&mut self) -> ProbeResult {
-        let (slow, quick) = (MetadataRequest::default().with_topics(None), ApiVersionsRequest::default());
+        let slow = MetadataRequest::default().with_topics(None);
+        let quick = ApiVersionsRequest::default();
         // The connection fails if the responses come in another order.
         let (all, versions) = tokio::join!(
             biased;
             self.client.send(Destination::Any, METADATA, &slow),
             self.client.send(Destination::Any, 0, &quick)
         );
-        let (all, _) = (all?, versions?);
+        let all = all?;
+        versions?;
         self.cluster.push(("topics".into(), all.topics.len().to_string()));
         Ok("checked with two pipelined requests".into())
     }

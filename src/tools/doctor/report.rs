@@ -70,7 +70,8 @@ pub(super) fn compare(served: &AdvertisedVersions) -> Vec<ApiComparison> {
     for message in schema::messages().filter(|message| message.direction == Direction::Request) {
         let first = (message.name, message.version_min, message.version_max);
         let entry = kafka.entry(message.api_key).or_insert(first);
-        (entry.1, entry.2) = (entry.1.min(message.version_min), entry.2.max(message.version_max));
+        entry.1 = entry.1.min(message.version_min);
+        entry.2 = entry.2.max(message.version_max);
     }
     for (key, unstable) in UNSTABLE {
         kafka.entry(key).and_modify(|entry| entry.2 = entry.2.min(unstable - 1));
@@ -118,7 +119,8 @@ impl fmt::Display for ProbeReport {
                 Comparison::Missing => "  missing",
                 Comparison::Extra => "  extra",
             };
-            let (served, kafka) = (range(api.served), range(api.kafka));
+            let served = range(api.served);
+            let kafka = range(api.kafka);
             writeln!(f, "  {:>3} {:<32} {served:<10} {kafka:<9}{standing}", api.key, api.name)?;
         }
         writeln!(f, "\nBehaviours")?;

@@ -43,8 +43,10 @@ impl GroupReport {
     fn fault(&self, now_ms: WallMillis) -> Option<GroupFinding> {
         let fault = self.rebalances.iter().find(|rebalance| rebalance.is_fault)?;
         let age_ms = Some(now_ms.saturating_sub(fault.at_ms)).filter(|age_ms| *age_ms < RECENT_REBALANCES_MS)?;
-        let (count, advice) = (self.overview.recent_rebalances, fault.advice.as_deref().unwrap_or_default());
-        let (age, count) = (time_span(age_ms - age_ms % 1000), counted(count, "rebalance"));
+        let count = self.overview.recent_rebalances;
+        let advice = fault.advice.as_deref().unwrap_or_default();
+        let age = time_span(age_ms - age_ms % 1000);
+        let count = counted(count, "rebalance");
         let advice = format!("This happened {age} ago; the group has had {count} in the last hour. {advice}");
         Some(finding(GroupHealth::Troubled, fault.sentence.trim_end_matches('.'), advice.trim_end()))
     }
@@ -136,7 +138,8 @@ pub fn topic_list(group: &GroupOverview) -> String {
 pub fn rebalance_details(rebalance: &Rebalance) -> Vec<String> {
     let reason = rebalance.reason.as_ref().filter(|reason| !rebalance.sentence.contains(*reason));
     let moved = rebalance.partitions_moved.map(|moved| format!(", moved {}", counted(moved, "partition")));
-    let (moved, members) = (moved.unwrap_or_default(), counted(rebalance.members, "member"));
+    let moved = moved.unwrap_or_default();
+    let members = counted(rebalance.members, "member");
     let course = match rebalance.duration_ms {
         Some(ms) => format!("The rebalance took {}{moved} and ended with {members}.", time_span(ms)),
         None => "The rebalance is still in progress.".to_owned(),
@@ -188,7 +191,8 @@ mod tests {
 
     #[test]
     fn the_gravest_comes_first() {
-        let (behind, stalled) = ("The group is 7 offsets (5 s) behind", " and has stalled");
+        let behind = "The group is 7 offsets (5 s) behind";
+        let stalled = " and has stalled";
         check(|_| (), &[behind]);
         check(|group| group.lag.offsets = Some(0), &["The group is caught up"]);
         check(|group| group.lag.offsets = None, &["Lag is unknown because a partition leader is not responding"]);

@@ -40,7 +40,9 @@ pub fn read_plans(
 /// Only the group can hold a comma.
 fn row(line: &str, only_group: Option<&str>) -> Option<(String, PartitionName, Offset)> {
     let mut fields = line.rsplitn(4, ',').map(|field| unquoted(field.trim()));
-    let (offset, partition, topic) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?, fields.next()?);
+    let offset = fields.next()?.parse().ok()?;
+    let partition = fields.next()?.parse().ok()?;
+    let topic = fields.next()?;
     let group = fields.next().or(only_group.map(str::to_owned))?;
     (!topic.is_empty()).then_some((group, PartitionName { topic, partition }, offset))
 }

@@ -134,7 +134,8 @@ impl GroupReport {
     fn joined(group: GroupMembership, facts: GroupFacts) -> GroupReport {
         let mut partitions = BTreeMap::new();
         for GroupPartitionLag { topic, partition, committed, end, lag } in facts.partitions {
-            let (name, committed) = (PartitionName::new(&topic, partition), Some(committed));
+            let name = PartitionName::new(&topic, partition);
+            let committed = Some(committed);
             partitions.insert(name, ReportedPartition { topic, partition, committed, end, lag, readers: Vec::new() });
         }
         for (place, member) in group.members.iter().enumerate() {
@@ -214,7 +215,8 @@ pub async fn log_ends(
 
 fn plain_facts(group: &GroupMembership, offsets: &KeptOffsets, ends: &BTreeMap<PartitionName, Offset>) -> GroupFacts {
     let partitions = offsets.iter().map(|(name, kept)| {
-        let (committed, end) = (kept.offset, ends.get(name).copied());
+        let committed = kept.offset;
+        let end = ends.get(name).copied();
         let lag = plain_lag(kept.share_lag.or(end.map(|end| end.saturating_sub(committed).max(0))));
         GroupPartitionLag { topic: name.topic.clone(), partition: name.partition, committed, end, lag }
     });
@@ -247,7 +249,9 @@ fn is_denial(code: ErrorCode) -> bool {
 }
 
 fn uncommitted(name: &PartitionName) -> ReportedPartition {
-    let (topic, partition, lag) = (name.topic.clone(), name.partition, GroupLag::default());
+    let topic = name.topic.clone();
+    let partition = name.partition;
+    let lag = GroupLag::default();
     ReportedPartition { topic, partition, committed: None, end: None, lag, readers: Vec::new() }
 }
 
@@ -271,7 +275,9 @@ pub(super) mod tests {
     /// A group with one member, which reads partitions 1 and 2. Each of `offsets` is a committed offset and an end.
     pub(in crate::groups) fn report(offsets: &[(Offset, Option<Offset>)]) -> GroupReport {
         let name = |index| PartitionName::new("t", index);
-        let (id, protocol_type, family) = ("g".into(), "consumer".into(), GroupFamily::Classic);
+        let id = "g".into();
+        let protocol_type = "consumer".into();
+        let family = GroupFamily::Classic;
         let group = GroupMembership {
             listing: GroupListing { id, coordinator: BrokerId(1), protocol_type, family },
             is_classic: true,

@@ -96,9 +96,11 @@ pub async fn plan_reset(
         _ => given.unwrap_or_default(),
     };
     // In this order neither the start nor the offset of a time is beyond the end.
-    let (starts, ends) = (listed(client, &names, LOG_START).await?, listed(client, &names, LOG_END).await?);
+    let starts = listed(client, &names, LOG_START).await?;
+    let ends = listed(client, &names, LOG_END).await?;
     let planned = names.iter().map(|name| {
-        let (from, found) = (idle.offsets.get(name).copied(), found.get(name).copied());
+        let from = idle.offsets.get(name).copied();
+        let found = found.get(name).copied();
         planned(name, target, from, found, (starts[name], ends[name]))
     });
     Ok(ResetPlan { group: group.to_owned(), family: idle.family, partitions: planned.collect::<Result<_, _>>()? })

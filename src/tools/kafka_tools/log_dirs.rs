@@ -31,7 +31,9 @@ fn directory_json(directory: &DescribeLogDirsResult, topics: &[&str]) -> String 
     for topic in directory.topics.iter().filter(|topic| topics.is_empty() || topics.contains(&topic.name.as_str())) {
         for replica in &topic.partitions {
             let name = Value::from(format!("{}-{}", topic.name.as_str(), replica.partition_index));
-            let (size, lag, is_future) = (replica.partition_size, replica.offset_lag, replica.is_future_key);
+            let size = replica.partition_size;
+            let lag = replica.offset_lag;
+            let is_future = replica.is_future_key;
             replicas.push(format!(r#"{{"partition":{name},"size":{size},"offsetLag":{lag},"isFuture":{is_future}}}"#));
         }
     }

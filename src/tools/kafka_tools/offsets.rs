@@ -70,7 +70,8 @@ pub async fn list_offsets(
         return Err("Could not match any topic-partitions with the specified filters".to_owned());
     }
     // Kafka's tool sorts by the text of the name, so partition 10 comes before partition 2.
-    let (mut lines, mut errors) = (BTreeMap::new(), Vec::new());
+    let mut lines = BTreeMap::new();
+    let mut errors = Vec::new();
     for (name, offset) in client.offsets_at(&times, Visible::Everything).await {
         match offset {
             Ok(-1) => {}

@@ -38,7 +38,8 @@ impl QuorumReport {
 
     /// The lines of `--status`.
     pub fn status(&self, cluster_id: &str) -> Vec<String> {
-        let (quorum, leader) = (&self.quorum, &self.leader);
+        let quorum = &self.quorum;
+        let leader = &self.leader;
         let slowest = quorum.current_voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
         let lag_ms = match (leader.last_caught_up_timestamp, slowest.last_caught_up_timestamp) {
             _ if slowest.replica_id == leader.replica_id => 0,

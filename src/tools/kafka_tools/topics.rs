@@ -162,10 +162,12 @@ impl DescribedTopic<'_> {
             ids(&partition.isr_nodes)
         );
         if let Some(moving) = self.moving(partition) {
-            let (adding, removing) = (ids(&moving.adding_replicas), ids(&moving.removing_replicas));
+            let adding = ids(&moving.adding_replicas);
+            let removing = ids(&moving.removing_replicas);
             let _ = write!(said, "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}");
         }
-        let (elr, last) = (known(&partition.eligible_leader_replicas), known(&partition.last_known_elr));
+        let elr = known(&partition.eligible_leader_replicas);
+        let last = known(&partition.last_known_elr);
         let _ = writeln!(said, "\tElr: {elr}\tLastKnownElr: {last}");
     }
 }

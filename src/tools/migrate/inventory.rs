@@ -134,7 +134,8 @@ impl TopicInventory {
 
     /// The extents of all its partitions. It does not wait for one that has no leader.
     pub(super) async fn extents(&self, client: &KafkaClient) -> LogExtents {
-        let (mut led, mut offline) = (Vec::new(), LogExtents::new());
+        let mut led = Vec::new();
+        let mut offline = LogExtents::new();
         for topic in &self.topics {
             for partition in &topic.partitions {
                 let name = PartitionName::new(&topic.name, partition.index);

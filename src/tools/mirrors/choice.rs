@@ -23,7 +23,8 @@ impl MirrorTopicChoice {
             };
             patterns.iter().map(whole).collect()
         };
-        let (include, exclude) = (compile("--topics", &patterns.include)?, compile("--exclude", &patterns.exclude)?);
+        let include = compile("--topics", &patterns.include)?;
+        let exclude = compile("--exclude", &patterns.exclude)?;
         Ok(MirrorTopicChoice { patterns, include, exclude })
     }
 

@@ -131,7 +131,8 @@ async fn visit_batches(
 ) -> Result<(), String> {
     let mut next = offsets.start;
     while next < offsets.end {
-        let (from, fetched) = (next, client.fetch(&name.topic, name.partition, next, Visible::Everything).await?);
+        let from = next;
+        let fetched = client.fetch(&name.topic, name.partition, next, Visible::Everything).await?;
         for (header, batch) in batches(fetched.unwrap_or_default().records).map_while(Result::ok) {
             visit(&header, &batch).map_err(|why| format!("{name} at offset {}: {why}", header.base_offset))?;
             next = next.max(header.next_offset());

@@ -53,7 +53,8 @@ impl MirrorStop<'_> {
         client: &KafkaClient,
         mut show: impl FnMut(&str, Option<String>),
     ) -> Result<MirrorFacts, String> {
-        let (env, mut watch) = (client.env(), MirrorWatch::new(client, self.mirror));
+        let env = client.env();
+        let mut watch = MirrorWatch::new(client, self.mirror);
         let mut known_from = env.now() + COMMAND_DELAY;
         loop {
             let mut mirror = watch.next(|why| show("waiting for the brokers", Some(why))).await?;
@@ -86,8 +87,11 @@ pub async fn await_start(
     topics: &BTreeSet<String>,
     timeout: Duration,
 ) -> Result<(MirrorFacts, Vec<String>), String> {
-    let (env, mut watch) = (client.env(), MirrorWatch::new(client, mirror));
-    let (mut last, commanded, mut round_seen) = (MirrorFacts::default(), env.now(), None);
+    let env = client.env();
+    let mut watch = MirrorWatch::new(client, mirror);
+    let mut last = MirrorFacts::default();
+    let commanded = env.now();
+    let mut round_seen = None;
     let waiting = async {
         loop {
             let asked = env.now();

@@ -52,7 +52,8 @@ pub fn syncing(mirror: &MirrorFacts) -> String {
     match sync.answered_ms {
         None => "The source has not responded yet".into(),
         Some(ms) => {
-            let (ago, groups) = (time_span(ms as i64), counted(sync.groups, "group"));
+            let ago = time_span(ms as i64);
+            let groups = counted(sync.groups, "group");
             format!("The source last responded {ago} ago. Offsets are synced for {groups}")
         }
     }
@@ -74,7 +75,8 @@ pub fn started(mirror: &MirrorFacts) -> String {
 
 /// What a forced stop of these topics costs, as far as it is known.
 pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
-    let (mut sentences, mut unsure) = (Vec::new(), 0_usize);
+    let mut sentences = Vec::new();
+    let mut unsure = 0_usize;
     for topic in mirror.topics.iter().filter(|topic| topic.state != MirrorState::Stopped) {
         for partition in &topic.partitions {
             let name = format!("{}-{}", topic.name, partition.partition);

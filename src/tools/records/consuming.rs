@@ -93,7 +93,8 @@ impl Consumption {
         warn: fn(&str),
     ) -> Result<ConsumeEnd, String> {
         plan.warn_of_hidden(client, warn).await?;
-        let (mut ranges, mut passes) = (plan.stored_ranges(client).await?, LatestPasses::new(KEYS_MAX));
+        let mut ranges = plan.stored_ranges(client).await?;
+        let mut passes = LatestPasses::new(KEYS_MAX);
         while !passes.is_done() && !self.has_enough() {
             let pass = Box::pin(passes.next(client, (plan, &mut ranges), warn));
             let (Some(positions), Some(printer)) = (self.stop.unless_made(pass).await, &mut self.printer) else {
@@ -154,7 +155,8 @@ impl Consumption {
         settings: GroupConsumerSettings,
         topics: TopicInterest,
     ) -> Result<ConsumeEnd, String> {
-        let (group, commits) = (settings.group.clone(), settings.commits_itself);
+        let group = settings.group.clone();
+        let commits = settings.commits_itself;
         let mut consumer = GroupConsumer::new(for_group, for_records, settings);
         consumer.subscribe(topics);
         let end = self.read_group(&mut consumer, &group).await;
@@ -170,13 +172,15 @@ impl Consumption {
     }
 
     async fn read_group(&mut self, consumer: &mut GroupConsumer, group: &str) -> Result<ConsumeEnd, String> {
-        let (mut idle_since, mut read_at) = (self.env.now(), self.env.now());
+        let mut idle_since = self.env.now();
+        let mut read_at = self.env.now();
         while !self.has_enough() {
             let mut reading = consumer.read();
             let Some(records) = self.stop.unless_made(take(&self.env, &mut reading)).await else {
                 return Ok(ConsumeEnd::Stopped);
             };
-            let (records, before) = (Arc::new(records?), self.printed);
+            let records = Arc::new(records?);
+            let before = self.printed;
             if !records.is_empty() {
                 let shared = Arc::clone(&records);
                 let end = self.print(move |printer| shared.iter().try_for_each(|it| printer.print(&it.into()))).await;
@@ -185,7 +189,8 @@ impl Consumption {
                 if let Some(end) = end? {
                     return Ok(end);
                 }
-                (idle_since, read_at) = (self.env.now(), self.env.now());
+                idle_since = self.env.now();
+                read_at = self.env.now();
                 continue;
             }
             reading.finish();
@@ -238,7 +243,8 @@ impl Consumption {
 
 fn print_runs(printer: &mut RecordPrinter, runs: &[FetchedRun]) -> ControlFlow<PrintEnd> {
     runs.iter().try_for_each(|run| {
-        let (topic, partition) = (run.source.topic.as_str(), run.source.partition);
+        let topic = run.source.topic.as_str();
+        let partition = run.source.partition;
         let end = run.visit(|batch, record| printer.print(&ShownRecord::new(topic, partition, batch, record)));
         end.unwrap_or_else(|why| Some(PrintEnd::Failed(why))).map_or(ControlFlow::Continue(()), ControlFlow::Break)
     })

@@ -136,7 +136,8 @@ impl RecordView {
     pub(super) fn warn_of_missing_fields(&mut self, records_min: usize) {
         for (condition, misses) in self.conditions.iter().zip(&mut self.field_misses) {
             if let Some(count) = misses.take_if(|count| *count >= records_min) {
-                let (field, records) = (condition.field_name().unwrap_or_default(), counted(count, "record"));
+                let field = condition.field_name().unwrap_or_default();
+                let records = counted(count, "record");
                 (self.warn)(&format!("--where: no record has {field} (checked {records}). Check the spelling"));
             }
         }

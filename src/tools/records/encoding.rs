@@ -41,7 +41,8 @@ pub struct PartSchema {
 
 impl RecordEncoder {
     pub fn new(schemas: SchemaLoader, topic: &str, style: JsonStyle) -> RecordEncoder {
-        let (topic, known) = (topic.to_owned(), BTreeMap::new());
+        let topic = topic.to_owned();
+        let known = BTreeMap::new();
         RecordEncoder { schemas, topic, style, parts: [None, None], known, messages: [None, None] }
     }
 
@@ -109,7 +110,8 @@ impl RecordEncoder {
         let text = str::from_utf8(data).map_err(|_| "the text is not valid UTF-8")?;
         let is_readable = self.style == JsonStyle::Readable;
         let encode = |value: &Json| {
-            let (indexes, mut payload) = (message.unwrap_or_default(), Vec::new());
+            let indexes = message.unwrap_or_default();
+            let mut payload = Vec::new();
             let outcome = schema.encode(self.style, value, indexes, &mut payload);
             let others = if message.is_none() && is_readable { schema.other_messages_for(value) } else { Vec::new() };
             match (outcome, others.join(", ")) {

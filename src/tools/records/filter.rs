@@ -159,7 +159,8 @@ impl RecordCondition {
         let masked = if text.starts_with('/') { text.replace("~0", "__").replace("~1", "__") } else { text.to_owned() };
         let found = OPERATORS.iter().filter_map(|row| Some((masked.find(row.0)?, row))).min_by_key(|(at, _)| *at);
         let (at, &(operator, test, is_negated)) = found.ok_or(expected)?;
-        let (field, operand) = (text[..at].trim(), text[at + operator.len()..].trim());
+        let field = text[..at].trim();
+        let operand = text[at + operator.len()..].trim();
         let bare = inside_quotes(operand);
         if field.is_empty() || bare.is_none() && (operand.is_empty() || operand.starts_with(['=', '<', '>', '~'])) {
             return Err(expected.into());

@@ -130,7 +130,8 @@ impl InputLines {
                 return None;
             }
         };
-        (self.number, self.searched) = (self.number + 1, 0);
+        self.number = self.number + 1;
+        self.searched = 0;
         Some(line)
     }
 
@@ -172,7 +173,8 @@ mod tests {
     /// Lines as `NUMBER:TEXT` and an error as `NUMBER!`, with pieces of every size.
     fn check(rules: LineRules, input: &[u8], expected: &str) {
         for size in 1..=input.len() {
-            let (mut lines, mut found) = (InputLines::new(rules), Vec::new());
+            let mut lines = InputLines::new(rules);
+            let mut found = Vec::new();
             'input: for piece in input.chunks(size).chain([&b""[..]]) {
                 lines.feed(piece);
                 while let Some(line) = lines.next_line() {

@@ -241,7 +241,8 @@ fn fields<'a, const N: usize>(json: &'a str, names: [&str; N]) -> Result<[Option
     if !json.starts_with('{') {
         return Err("expected an object such as {\"key\":\"a\",\"value\":\"b\"}".into());
     }
-    let (mut found, mut parts) = ([None; N], parts(json));
+    let mut found = [None; N];
+    let mut parts = parts(json);
     while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
         let name = string(name)?;
         let Some(place) = names.iter().position(|known| *known == name) else {
@@ -311,7 +312,8 @@ fn timestamp_of(json: &str) -> Result<WallMillis, &'static str> {
 }
 
 fn headers_of(json: &str) -> Result<Vec<Header>, String> {
-    let (mut headers, mut parts) = (Vec::new(), parts(json));
+    let mut headers = Vec::new();
+    let mut parts = parts(json);
     if json.starts_with('{') {
         while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
             headers.push(Header { key: string(name)?.into(), value: plain_bytes(value)? });
@@ -371,7 +373,8 @@ mod tests {
             parse_json_line(format!(r#" {{ "key" : 18446744073709551617, "value":{value} ,{rest}}}"#).as_bytes());
         let headers = [("a", Some("b")), ("a", None), ("n", Some("1.0"))];
         let headers = headers.map(|(key, value)| Header { key: key.into(), value: value.map(Bytes::from) }).to_vec();
-        let (key, value) = (Some("18446744073709551617".into()), Some(value.into()));
+        let key = Some("18446744073709551617".into());
+        let value = Some(value.into());
         assert_eq!(record, Ok(OutgoingRecord { partition: None, timestamp_ms: Some(1000), key, value, headers }));
     }
 

@@ -45,9 +45,12 @@ pub fn indented(text: &str) -> Option<String> {
 
 /// Hands the pieces of a text that [`is_json`] to `put`.
 pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
-    let (mut tokens, mut depth, mut before) = (JsonTokens { rest: text }.peekable(), 0usize, "");
+    let mut tokens = JsonTokens { rest: text }.peekable();
+    let mut depth = 0usize;
+    let mut before = "";
     while let Some(token) = tokens.next() {
-        let (has_opened, closes) = (matches!(before, "{" | "["), matches!(token, "}" | "]"));
+        let has_opened = matches!(before, "{" | "[");
+        let closes = matches!(token, "}" | "]");
         if (has_opened != closes || before == ",") && depth <= DEPTH_MAX {
             put(JsonPiece::Frame, &INDENT[..=2 * depth.saturating_sub(usize::from(closes))]);
         }
@@ -199,7 +202,8 @@ impl<'a> JsonTokens<'a> {
 
     /// Passes the next value, and returns its text.
     fn value(&mut self) -> &'a str {
-        let (whole, mut depth) = (self.rest, 0isize);
+        let whole = self.rest;
+        let mut depth = 0isize;
         for token in self.by_ref() {
             depth += isize::from(matches!(token, "{" | "[")) - isize::from(matches!(token, "}" | "]"));
             if depth <= 0 {

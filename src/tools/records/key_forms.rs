@@ -16,7 +16,9 @@ type KeyFieldPath = Vec<String>;
 pub fn serialized_keys(schemas: &[Arc<LoadedSchema>], text: &str) -> Result<Vec<[Vec<u8>; 2]>, String> {
     let value = Json::parse(text).ok();
     let given = Vec::from_iter(value.iter().cloned().chain([Json::String(text.to_owned())]));
-    let (mut forms, mut fitting, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let mut forms = Vec::new();
+    let mut fitting = Vec::new();
+    let mut others = Vec::new();
     for schema in schemas {
         match schema.key_forms(&given)? {
             Some(found) => {

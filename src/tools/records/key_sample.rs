@@ -87,7 +87,8 @@ impl KeySample {
     /// True if every key with this schema's ID is exactly one of its values.
     fn all_fit(&self, schema: &LoadedSchema) -> bool {
         self.framed().filter(|framed| framed.schema == schema.id).all(|framed| {
-            let (mut json, style) = (String::new(), JsonStyle::Readable);
+            let mut json = String::new();
+            let style = JsonStyle::Readable;
             schema.decode(style, &framed, &mut json).is_ok() && schema.is_whole(style, &framed, &json)
         })
     }
@@ -112,9 +113,11 @@ impl KeySample {
 
     /// Compaction leaves the first offsets without records, so this takes the first records that each fetch returns.
     async fn oldest(client: &KafkaClient, topic: &str, count: PartitionIndex) -> Result<KeySample, String> {
-        let ((plan, ranges), mut sample) = (sampled_ranges(client, topic, count).await?, KeySample::default());
+        let (plan, ranges) = sampled_ranges(client, topic, count).await?;
+        let mut sample = KeySample::default();
         for range in ranges {
-            let (mut reader, mut taken) = (plan.reader_of(client, &[range].into()), 0);
+            let mut reader = plan.reader_of(client, &[range].into());
+            let mut taken = 0;
             while taken < SAMPLED_RECORDS
                 && let Some(news) = reader.news().await?
             {

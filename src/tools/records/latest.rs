@@ -77,7 +77,8 @@ impl LatestPasses {
         (plan, ranges): (&RangePlan, &mut StoredRanges),
         warn: fn(&str),
     ) -> Result<Vec<(PartitionIndex, Offset)>, String> {
-        let (has_warned, is_first) = (self.key_schemas.len() > 1, self.waiting.first() == Some(&(0..=u64::MAX)));
+        let has_warned = self.key_schemas.len() > 1;
+        let is_first = self.waiting.first() == Some(&(0..=u64::MAX));
         let Some(mut pass) = self.begin() else { return Ok(Vec::new()) };
         read_all(plan.reader_of(client, ranges), warn, |_, record| pass.note(record)).await?;
         let added = plan.extend(client, ranges).await?;
@@ -108,8 +109,8 @@ impl LatestPass<'_> {
                 .key_schemas
                 .extend(Framed::parse(key, None).ok().filter(Framed::is_deliberate).map(|it| it.schema));
         }
-        let (hash, found) =
-            (self.passes.hashers.each_ref().map(|hasher| hasher.hash_one(key)), NewestRecord::of(record));
+        let hash = self.passes.hashers.each_ref().map(|hasher| hasher.hash_one(key));
+        let found = NewestRecord::of(record);
         if !self.hashes.contains(&hash[0]) {
             return;
         }
@@ -118,7 +119,8 @@ impl LatestPass<'_> {
             *known = found;
         }
         if self.newest.len() > self.passes.keys_max {
-            let (first, last) = (*self.hashes.start(), *self.hashes.end());
+            let first = *self.hashes.start();
+            let last = *self.hashes.end();
             let middle = first.midpoint(last);
             self.passes.waiting.push(middle + 1..=last);
             self.hashes = first..=middle;
@@ -140,10 +142,13 @@ mod tests {
 
     #[test]
     fn passes_with_little_memory_find_each_live_key_once() {
-        let (mut passes, mut found, mut count) = (LatestPasses::new(50), Vec::new(), 0);
+        let mut passes = LatestPasses::new(50);
+        let mut found = Vec::new();
+        let mut count = 0;
         while let Some(mut pass) = passes.begin() {
             for offset in 0..3000 {
-                let (key, is_deleted) = ((offset % 1000).to_string(), offset >= 2900);
+                let key = (offset % 1000).to_string();
+                let is_deleted = offset >= 2900;
                 let value = (!is_deleted).then_some(&b"v"[..]);
                 pass.note(&ShownRecord { offset, key: Some(key.as_bytes()), value, ..ShownRecord::default() });
                 assert!(pass.newest.len() <= 50);

@@ -162,7 +162,9 @@ async fn search(
         last.values().copied().chain(known).reduce(|one, other| if other.is_newer_than(&one) { other } else { one })
     };
     let mut all = plan.stored_ranges(client).await?;
-    let (mut unread, mut window, mut last) = (all.clone(), FIRST_WINDOW, BTreeMap::new());
+    let mut unread = all.clone();
+    let mut window = FIRST_WINDOW;
+    let mut last = BTreeMap::new();
     while !unread.is_empty() {
         let mut windows = StoredRanges::new();
         for (name, range) in &mut unread {

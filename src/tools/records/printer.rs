@@ -112,7 +112,8 @@ impl RecordPrinter {
     }
 
     pub(super) fn flush(&mut self) -> ControlFlow<PrintEnd> {
-        let (outcome, count) = (self.write_buffer(), std::mem::take(&mut self.buffered));
+        let outcome = self.write_buffer();
+        let count = std::mem::take(&mut self.buffered);
         self.buffer.clear();
         match outcome {
             Ok(()) => self.written += count,
@@ -154,7 +155,8 @@ impl RecordPrinter {
             KeyOrValue::BOTH.into_iter().filter(|part| view.decodes[*part as usize] && record.part(*part).is_some())
         {
             // Confluent's tools fail on what they cannot deserialize.
-            let (viewed, is_strict) = (&mut view.parts[part as usize], view.style == JsonStyle::Exact);
+            let viewed = &mut view.parts[part as usize];
+            let is_strict = view.style == JsonStyle::Exact;
             match (&viewed.state, &self.id_separator) {
                 (DecodingState::Decoded(schema, _), Some(separator)) => {
                     viewed.json += &format!("{separator}{}", schema.id)

@@ -209,7 +209,8 @@ impl TopicProducer {
             if let Ok(Some(found)) = self.client.with_retries(RetryPolicy::NEVER).topic(&self.topic).await
                 && !found.partitions.is_empty()
             {
-                (self.partitions.0, self.sticky.1) = (leaders_of(&found), 0);
+                self.partitions.0 = leaders_of(&found);
+                self.sticky.1 = 0;
             }
         }
     }
@@ -233,7 +234,9 @@ impl TopicProducer {
         if self.open.is_empty() {
             return Ok(());
         }
-        let (open, codec, env) = (std::mem::take(&mut self.open), self.codec, self.client.env().clone());
+        let open = std::mem::take(&mut self.open);
+        let codec = self.codec;
+        let env = self.client.env().clone();
         self.open_bytes = 0;
         let seal = |(partition, (batch, lines))| (partition, VecDeque::from([LinesBatch::new(batch, lines)]));
         let batches = env.blocking(move || {
@@ -243,7 +246,8 @@ impl TopicProducer {
         });
         let batches = batches.await;
         self.settle().await?;
-        let (numbering, on_refusal) = (std::mem::take(&mut self.numbering), self.on_refusal);
+        let numbering = std::mem::take(&mut self.numbering);
+        let on_refusal = self.on_refusal;
         let round = ProducerRound { numbering, on_refusal, ..ProducerRound::default() };
         self.in_flight = Some(env.spawn(round.run(self.client.clone(), self.topic.clone(), batches)));
         Ok(())
@@ -331,7 +335,8 @@ impl ProducerRound {
         if was_sent && is_retriable(error.code()) && !matches!(error, ClientError::NoSuchPartition { .. }) {
             self.in_doubt += batch.lines.len() as u64;
         }
-        let (line, mut why) = (batch.lines[0], String::from(error.clone()));
+        let line = batch.lines[0];
+        let mut why = String::from(error.clone());
         if error.code() == ErrorCode::MessageTooLarge {
             let bytes = counted(batch.bytes.len(), "byte");
             why = format!("{why}: the record size ({bytes}) exceeds the topic's max.message.bytes");
@@ -361,14 +366,16 @@ impl LinesBatch {
     /// Of a batch with two records or more.
     fn halves(&self) -> Result<[LinesBatch; 2], BatchError> {
         let header = BatchHeader::parse(&self.bytes)?;
-        let (codec, middle) = (header.codec()?, self.lines.len() / 2);
+        let codec = header.codec()?;
+        let middle = self.lines.len() / 2;
         let mut batches = [(); 2].map(|()| BatchBuilder::new(header.base_timestamp));
         visit_records(&self.bytes, &RecordChoice::since(0), |record| {
             let batch = &mut batches[usize::from(record.offset_delta as usize >= middle)];
             batch.push(record.timestamp(&header), record.key.as_deref(), record.value.as_deref(), &record.headers);
             ControlFlow::<()>::Continue(())
         })?;
-        let ([first, second], lines) = (batches, self.lines.split_at(middle));
+        let [first, second] = batches;
+        let lines = self.lines.split_at(middle);
         let mut halves = [LinesBatch::new(first, lines.0.to_vec()), LinesBatch::new(second, lines.1.to_vec())];
         halves.iter_mut().for_each(|half| half.compress(codec));
         Ok(halves)

@@ -92,13 +92,14 @@ impl RangePlan {
             return Ok(());
         }
         // The high watermarks are read first, so that records written between the two requests raise no warning.
-        let (names, all) =
-            (self.partition_names(client).await?, RangePlan { visible: Visible::Everything, ..self.clone() });
+        let names = self.partition_names(client).await?;
+        let all = RangePlan { visible: Visible::Everything, ..self.clone() };
         let ends = all.offsets_at(client, names.iter(), END).await?;
         let stable = self.offsets_at(client, ends.keys(), END).await?;
         let mut hidden = stable.iter().filter(|(name, offset)| **offset < ends[*name]);
         if let Some((PartitionName { topic, partition }, offset)) = hidden.next() {
-            let (count, first) = (counted(1 + hidden.count(), "partition"), format!("{topic}-{partition}"));
+            let count = counted(1 + hidden.count(), "partition");
+            let first = format!("{topic}-{partition}");
             warn(&format!(
                 "the result may be out of date, because an open transaction hides the newest records of {count}. For \
                  example, {first} was read only up to offset {offset}. Run `ottla transactions` for details"
@@ -162,7 +163,8 @@ impl RangePlan {
     /// The offset of the record that is `count` records before each end. Markers, aborted records and compaction
     /// leave offsets without a record, so the records are counted, in windows that double.
     async fn count_back(&self, client: &KafkaClient, count: u64, ends: &RangeMarks) -> Result<RangeMarks, String> {
-        let (floors, mut starts) = (self.offsets_at(client, ends.keys(), START).await?, ends.clone());
+        let floors = self.offsets_at(client, ends.keys(), START).await?;
+        let mut starts = ends.clone();
         let mut missing: BTreeMap<_, _> = ends.keys().map(|name| (name.clone(), count)).collect();
         let mut window = Offset::try_from(count).unwrap_or(Offset::MAX).saturating_add(16);
         loop {

@@ -115,12 +115,14 @@ impl SchemaLoader {
         let schema_type = schema_type.ok_or_else(|| unusable(SchemaError("unknown schema type".into())))?;
         let texts = self.referenced(found).await?;
         let referenced: Vec<_> = texts.iter().map(|(name, text)| Referenced { name, text }).collect();
-        let (text, budget) = (found["schema"].as_str().unwrap_or_default(), &mut WorkBudget::new(STEPS_MAX));
+        let text = found["schema"].as_str().unwrap_or_default();
+        let budget = &mut WorkBudget::new(STEPS_MAX);
         let parsed =
             ParsedSchema::parse(schema_type, text, &referenced, Strictness::Stored, budget).map_err(unusable)?;
         let codec = parsed.codec(budget).map_err(unusable)?;
         let messages = parsed.message_types().into_iter().filter(|(_, indexes)| indexes.len() == 1).collect();
-        let (version, rules) = (found["version"].as_u64(), check_rules(found));
+        let version = found["version"].as_u64();
+        let rules = check_rules(found);
         Ok(Arc::new(LoadedSchema { id, schema_type, parsed, version, rules, codec, messages }))
     }
 
@@ -128,7 +130,9 @@ impl SchemaLoader {
     async fn referenced(&self, root: &Value) -> Result<Vec<(String, String)>, SchemaLoadFailure> {
         let references = |schema: &Value| schema["references"].as_array().cloned().unwrap_or_default().into_iter();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let (mut done, mut names, mut path) = (Vec::new(), BTreeSet::new(), vec![(references(root), None)]);
+        let mut done = Vec::new();
+        let mut names = BTreeSet::new();
+        let mut path = vec![(references(root), None)];
         while let Some((waiting, _)) = path.last_mut() {
             let Some(next) = waiting.find(|reference| names.insert(text(&reference["name"]))) else {
                 done.extend(path.pop().and_then(|(_, finished)| finished));

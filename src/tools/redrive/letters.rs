@@ -52,7 +52,8 @@ pub async fn read_letters(
 /// to be held, which is an error if it is the first.
 pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Offset), String> {
     let (batches, next) = fetched.data(from)?;
-    let (mut letters, mut held_bytes) = (Vec::new(), 0);
+    let mut letters = Vec::new();
+    let mut held_bytes = 0;
     let choice = RecordChoice { record_bytes_max: DECODED_BYTES_MAX, ..RecordChoice::since(from) };
     for (header, batch) in batches {
         let failed = |error: BatchError| format!("offset {}: {error}", header.base_offset);
@@ -63,8 +64,10 @@ pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Of
                 Err(offset) => return ControlFlow::Break(offset),
             };
             held_bytes += record.held_bytes();
-            let (offset, timestamp_ms) = (record.offset(&header), record.timestamp(&header));
-            let (Record { key, value, headers, .. }, is_transactional) = (record, header.is_transactional());
+            let offset = record.offset(&header);
+            let timestamp_ms = record.timestamp(&header);
+            let Record { key, value, headers, .. } = record;
+            let is_transactional = header.is_transactional();
             letters.push(Letter { offset, timestamp_ms, key, value, headers, codec, is_transactional });
             if held_bytes < HELD_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(offset + 1) }
         });
@@ -90,7 +93,8 @@ mod tests {
 
     #[test]
     fn a_record_with_too_many_headers_is_named_and_not_read() {
-        let (mut batch, header) = (BatchBuilder::new(0), Header { key: Bytes::new(), value: None });
+        let mut batch = BatchBuilder::new(0);
+        let header = Header { key: Bytes::new(), value: None };
         batch.push(0, None, None, &[]);
         batch.push(0, None, None, &vec![header; HEADERS_MAX + 1]);
         let records = batch.build_compressed(Codec::Zstd).unwrap();

@@ -38,7 +38,8 @@ impl SentMemory {
         let mut digits = text.strip_prefix(PREFIX).ok_or_else(wrong)?.bytes();
         let mut at = memory.start;
         while digits.len() > 0 {
-            let (gap, length) = (length(&mut digits).ok_or_else(wrong)?, length(&mut digits).ok_or_else(wrong)?);
+            let gap = length(&mut digits).ok_or_else(wrong)?;
+            let length = length(&mut digits).ok_or_else(wrong)?;
             let first = at.checked_add(gap).ok_or_else(wrong)?;
             at = first.checked_add(length).ok_or_else(wrong)?;
             memory.add(first, at);
@@ -52,7 +53,8 @@ impl SentMemory {
 
     /// The text that says which spans there are; `None` if there are too many for a commit.
     pub fn text(&self) -> Option<String> {
-        let (mut text, mut at) = (String::new(), self.start);
+        let mut text = String::new();
+        let mut at = self.start;
         for (first, end) in &self.spans {
             for mut length in [first - at, end - first] {
                 while length > 31 {
@@ -76,7 +78,8 @@ impl SentMemory {
 
     /// Remembers the offsets from `first` to before `end`.
     pub fn add(&mut self, first: Offset, end: Offset) {
-        let (mut first, mut end) = (first, end);
+        let mut first = first;
+        let mut end = end;
         if first >= end || end <= self.start {
             return;
         }
@@ -85,7 +88,8 @@ impl SentMemory {
                 break;
             }
             self.spans.remove(&from);
-            (first, end) = (first.min(from), end.max(until));
+            first = first.min(from);
+            end = end.max(until);
         }
         if first <= self.start {
             self.start = end;
@@ -97,7 +101,8 @@ impl SentMemory {
 
 /// The next number of a text.
 fn length(digits: &mut impl Iterator<Item = u8>) -> Option<i64> {
-    let (mut length, mut shift) = (0i64, 0);
+    let mut length = 0i64;
+    let mut shift = 0;
     loop {
         let digit = digits.next()?;
         let value = DIGITS.iter().position(|known| *known == digit)? as i64;

@@ -136,9 +136,11 @@ pub async fn run_as(
 
 impl RedriveRun<'_> {
     async fn topic(&mut self) -> Result<(), String> {
-        let (plan, topic) = (self.plan, &*self.plan.topic);
+        let plan = self.plan;
+        let topic = &*self.plan.topic;
         let found = self.client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
-        let (mut parts, mut remembers) = (Vec::new(), false);
+        let mut parts = Vec::new();
+        let mut remembers = false;
         for partition in (0..).take(found.partitions.len()) {
             let (first, end) = self.client.ends(topic, partition).await?;
             let CommittedOffset { offset, metadata: text, .. } =
@@ -169,7 +171,8 @@ impl RedriveRun<'_> {
         mut memory: SentMemory,
         offsets: std::ops::Range<Offset>,
     ) -> Result<(), String> {
-        let (topic, mut at) = (&*self.plan.topic, offsets.start);
+        let topic = &*self.plan.topic;
+        let mut at = offsets.start;
         let group = suspicion_group(topic);
         let mut noted = match self.client.committed(&group, topic, partition).await {
             Err(error) if error.code() == ErrorCode::GroupAuthorizationFailed => Offset::MAX,
@@ -194,7 +197,8 @@ impl RedriveRun<'_> {
                 }
                 self.progress.looked_at += end - at;
                 self.report.reach(partition, offsets.start..end);
-                (rest, at) = (later, end);
+                rest = later;
+                at = end;
                 self.pace().await;
             }
         }
@@ -230,7 +234,8 @@ impl RedriveRun<'_> {
         memory: &mut SentMemory,
         (letters, offsets): (&[Letter], std::ops::Range<Offset>),
     ) -> Result<(), String> {
-        let (plan, mut left) = (self.plan, BTreeSet::new());
+        let plan = self.plan;
+        let mut left = BTreeSet::new();
         let mut parcels: BTreeMap<RedriveTarget, Vec<Parcel>> = BTreeMap::new();
         for letter in letters.iter().filter(|letter| plan.again || !memory.has(letter.offset)) {
             let origin = LetterOrigin::read(&letter.headers);
@@ -376,8 +381,10 @@ impl RedriveRun<'_> {
         target: &RedriveTarget,
         parcels: &[Parcel],
     ) -> Result<BTreeMap<Offset, ErrorCode>, String> {
-        let (topic, partition) = (&*target.0, target.1);
-        let (mut refused, mut parts) = (BTreeMap::new(), vec![parcels]);
+        let topic = &*target.0;
+        let partition = target.1;
+        let mut refused = BTreeMap::new();
+        let mut parts = vec![parcels];
         while let Some(part) = parts.pop() {
             let batch = self.batch(part).await?;
             let outcome = match part.len() > 1 && batch.len() > BATCH_BYTES {
@@ -402,7 +409,8 @@ impl RedriveRun<'_> {
 
     /// A batch with the time of now, so that the topic does not drop it for its age, compressed as it was.
     async fn batch(&mut self, parcels: &[Parcel]) -> Result<bytes::Bytes, String> {
-        let (now_ms, records) = (self.env.wall_ms(), Vec::from_iter(parcels.iter().map(|one| one.record.clone())));
+        let now_ms = self.env.wall_ms();
+        let records = Vec::from_iter(parcels.iter().map(|one| one.record.clone()));
         let build = move || {
             let mut builder = BatchBuilder::new(now_ms);
             for record in &records {
@@ -416,7 +424,8 @@ impl RedriveRun<'_> {
 
 /// What is remembered once everything between two offsets was sent, but for what is `left`.
 fn remembered(memory: &SentMemory, offsets: &std::ops::Range<Offset>, left: &BTreeSet<Offset>) -> SentMemory {
-    let (mut memory, mut from) = (memory.clone(), offsets.start);
+    let mut memory = memory.clone();
+    let mut from = offsets.start;
     for offset in left {
         memory.add(from, *offset);
         from = offset + 1;

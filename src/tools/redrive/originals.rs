@@ -110,7 +110,8 @@ impl OriginalRecords {
         place: (String, PartitionIndex),
         from: Offset,
     ) -> Result<(), String> {
-        let (topic, partition) = (&*place.0, place.1);
+        let topic = &*place.0;
+        let partition = place.1;
         let mut fetched = match client.fetch(topic, partition, from, Visible::Committed).await {
             Err(ClientError::NoSuchPartition { .. }) => {
                 if self.missing.len() < MISSING_PARTITIONS_MAX {
@@ -127,7 +128,10 @@ impl OriginalRecords {
         let found =
             ottla_client::client_blocking(client.env(), move || letters(fetched.unwrap_or_default(), from)).await;
         let records = found.map_err(|why| format!("{topic}-{partition}: {why}"))?.0;
-        (self.place, self.from, self.records, self.are_unstable) = (place, from, records, are_unstable);
+        self.place = place;
+        self.from = from;
+        self.records = records;
+        self.are_unstable = are_unstable;
         Ok(())
     }
 }

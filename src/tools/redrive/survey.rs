@@ -46,7 +46,8 @@ pub async fn survey(
     partitions: usize,
     deadline: Instant,
 ) -> Result<LetterSurvey, ClientError> {
-    let (topic, mut survey) = (&*plan.topic, LetterSurvey::default());
+    let topic = &*plan.topic;
+    let mut survey = LetterSurvey::default();
     let unreadable = |why| ClientError::Unavailable { code: ErrorCode::InvalidRecord, why };
     for partition in (0..).take(partitions) {
         let (first, end) = client.ends(topic, partition).await?;
@@ -84,14 +85,17 @@ impl LetterSurvey {
     fn with(mut self, letters: &[Letter]) -> LetterSurvey {
         for letter in letters {
             let origin = LetterOrigin::read(&letter.headers);
-            let (cause, error, last_ms) = (origin.cause(), origin.error_line(), letter.timestamp_ms);
+            let cause = origin.cause();
+            let error = origin.error_line();
+            let last_ms = letter.timestamp_ms;
             if self.causes.len() >= CAUSES_MAX && !self.causes.contains_key(&cause) {
                 self.others += 1;
                 continue;
             }
             let first = || CauseCount { letters: 0, last_ms, error: Some(error.to_owned()) };
             let count = self.causes.entry(cause).or_insert_with(first);
-            (count.letters, count.last_ms) = (count.letters + 1, count.last_ms.max(last_ms));
+            count.letters = count.letters + 1;
+            count.last_ms = count.last_ms.max(last_ms);
             count.error.take_if(|known| known != error);
         }
         self

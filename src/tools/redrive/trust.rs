@@ -165,12 +165,14 @@ async fn broker_settings(client: &KafkaClient) -> Result<BTreeMap<String, String
 }
 
 fn open_to_everyone() -> AclRule {
-    let (principal, host) = (EVERYBODY.into(), WILDCARD.into());
+    let principal = EVERYBODY.into();
+    let host = WILDCARD.into();
     AclRule { principal, host, operation: Operation::All, permission: Permission::Allow }
 }
 
 async fn rules_of(client: &KafkaClient, topic: &str) -> Result<Vec<AclRule>, ClientError> {
-    let (resource_type, name) = (Some(ResourceType::Topic), Some(topic.to_owned()));
+    let resource_type = Some(ResourceType::Topic);
+    let name = Some(topic.to_owned());
     let filter = AclFilter { resource_type, name, name_match: NameMatch::Applies, ..AclFilter::ALL };
     Ok(client.describe_acls(&filter).await?.into_iter().map(|acl| acl.rule).collect())
 }

@@ -125,8 +125,10 @@ impl<'a> TopicRestore<'a> {
 
     /// Creates the topic, or refuses one that cannot be filled.
     async fn create(&mut self) -> Result<(), String> {
-        let (backup, name) = (self.backup, self.live.name);
-        let (wanted, replicas) = (backup.logs.len(), backup.replication_factor);
+        let backup = self.backup;
+        let name = self.live.name;
+        let wanted = backup.logs.len();
+        let replicas = backup.replication_factor;
         let TopicShape { id, partitions, replication_factor } = match self.live.describe().await? {
             Some(shape) => shape,
             None => {
@@ -154,7 +156,8 @@ impl<'a> TopicRestore<'a> {
 
     /// Fails if the restore could create the topic, but not fill it.
     async fn check_new_topic(&self) -> Result<(), String> {
-        let (backup, client) = (self.backup, &self.live.client);
+        let backup = self.backup;
+        let client = &self.live.client;
         if backup.logs.iter().any(|copy| copy.offsets.end > 0) {
             delay_checks::check_no_delivery_to(client, self.live.name).await?;
             let plan = self.live.plan((backup.logs.len(), backup.replication_factor), &self.filling_settings()).await?;
@@ -195,10 +198,12 @@ impl<'a> TopicRestore<'a> {
         // Once a partition is whole, compaction may have been at work.
         let compacts = self.backup.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         let may_lack = compacts && end == copy.offsets.end;
-        let (mut batches, mut fetched) = (RestoredBatches::of(copy), VecDeque::new());
+        let mut batches = RestoredBatches::of(copy);
+        let mut fetched = VecDeque::new();
         while batches.position < end {
             let Some(ours) = batches.next()? else { break };
-            let (base, next) = (ours.header.base_offset, ours.header.next_offset());
+            let base = ours.header.base_offset;
+            let next = ours.header.next_offset();
             if fetched.is_empty() && next > start {
                 fetched = self.live.fetch(partition, base.max(start)).await?.into();
             }
@@ -232,7 +237,8 @@ impl<'a> TopicRestore<'a> {
             if end >= copy.offsets.end {
                 return Ok(());
             }
-            let (mut request, mut bytes) = (VecDeque::new(), 0);
+            let mut request = VecDeque::new();
+            let mut bytes = 0;
             while bytes < REQUEST_BYTES {
                 let Some(batch) = batches.next()? else { break };
                 if batch.header.base_offset >= end {
@@ -249,7 +255,8 @@ impl<'a> TopicRestore<'a> {
     /// Stores batches. If the log ends elsewhere, it has some of them from a request without an answer, or records of
     /// another producer.
     async fn append(&mut self, partition: PartitionIndex, mut batches: VecDeque<RestoredBatch>) -> Result<(), String> {
-        let (name, mut backoff) = (self.live.name, RetryPolicy::DEFAULT.begin(&self.env));
+        let name = self.live.name;
+        let mut backoff = RetryPolicy::DEFAULT.begin(&self.env);
         while let Some(from) = batches.front().map(|first| first.header.base_offset) {
             let request: Vec<&[u8]> = batches.iter().map(|batch| &batch.bytes[..]).collect();
             if self.live.append(partition, request.concat().into()).await? {
@@ -303,7 +310,8 @@ impl<'a> TopicRestore<'a> {
                 Err(why) => {
                     let offsets: Vec<_> =
                         offsets.iter().map(|(index, (offset, _))| format!("{index}={offset}")).collect();
-                    let (why, offsets) = (why.escape_debug(), offsets.join(" "));
+                    let why = why.escape_debug();
+                    let offsets = offsets.join(" ");
                     self.restored.refused_groups.push(format!(
                         "cannot restore offsets for group {group:?}: {why} (offsets in the backup: {offsets})"
                     ));

@@ -65,7 +65,8 @@ pub fn commit_the_open_one(client: &mut Client) {
 
 /// A consumer of committed records reads up to `end`, and is told to skip the aborted transaction alone.
 fn assert_stable_up_to(client: &mut Client, end: i64) {
-    let (topic, producer) = (client.known("mixed"), describe(client, "aborted").producer_id);
+    let topic = client.known("mixed");
+    let producer = describe(client, "aborted").producer_id;
     let response = client.call(asks::FETCH, &asks::fetch(asks::FETCH, &topic, &[(0, 0)]).with_isolation_level(1));
     let found = only_partition(&response);
     let aborted = found.aborted_transactions.iter().flatten().map(|one| (one.producer_id, one.first_offset));

@@ -22,13 +22,15 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         Err(AccessError::NoAuthorizer) => return without_authorizer(MenuEntry::ACLS),
         acls => acls?,
     };
-    let (grants, may_change) = (grants_of(&acls), may_change(&visit));
+    let grants = grants_of(&acls);
+    let may_change = may_change(&visit);
     let denials = acls.iter().filter(|acl| acl.rule.permission == Permission::Deny).count();
     let table = Listing::new("ACLs", &grants).column("Principal", |grant| principal(&visit, &grant.principal));
     let table = with_rights(table)
         .searched(|grant| {
             let permission = if grant.permission == Permission::Deny { "deny denied" } else { "allow" };
-            let (resource, operations) = (resource_phrase(&grant.pattern), grant.operation_words());
+            let resource = resource_phrase(&grant.pattern);
+            let operations = grant.operation_words();
             format!("{} {resource} {operations} {permission} {}", grant.principal, grant.host)
         })
         .or_else(empty(
@@ -51,7 +53,8 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
 
 /// Fills the ACLs tab of a topic with the ACLs that apply to it by name, by prefix or by wildcard.
 pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: ConsolePage) -> PageOutcome {
-    let (resource_type, name) = (Some(ResourceType::Topic), Some(topic.to_owned()));
+    let resource_type = Some(ResourceType::Topic);
+    let name = Some(topic.to_owned());
     let filter = AclFilter { resource_type, name, name_match: NameMatch::Applies, ..ALL_ACLS };
     let acls = match visit.client().describe_acls(&filter).await.map_err(AccessError::from) {
         Err(AccessError::NoAuthorizer) => return page.body(authorizer_advice()).show(),
@@ -154,7 +157,8 @@ fn new_page(visit: &Visit) -> ConsolePage {
         }
         (field(visit, "host", "Host").placeholder("*").hint("An IP address or CIDR range, such as 10.0.0.0/8").text())
     };
-    let (action, button) = (visit.link(&["acls", "new"]), html! { button.primary { "Add" } });
+    let action = visit.link(&["acls", "new"]);
+    let button = html! { button.primary { "Add" } };
     let form = form_card("One ACL is created per operation", &action, fields, button, &visit.link(&["acls"]));
     ConsolePage::new(MenuEntry::ACLS, "Add ACLs").body(form)
 }

@@ -53,7 +53,8 @@ pub(super) async fn new(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn create(visit: Visit) -> PageOutcome {
-    let (role, client) = (visit.text("role"), visit.client());
+    let role = visit.text("role");
+    let client = visit.client();
     let access = ClusterAccess::read(&client, None).await?;
     let created = async {
         let given = |key| Some(visit.text(key).to_owned()).filter(|text| !text.is_empty());
@@ -71,7 +72,8 @@ pub(super) async fn create(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn assign(visit: Visit) -> PageOutcome {
-    let (role, client) = (named(&visit)?, visit.client());
+    let role = named(&visit)?;
+    let client = visit.client();
     // The button of a member without effect has it exactly as it is stored.
     let member = visit.query.get("stored").map_or_else(|| member_principal(visit.text("member")), String::from);
     let access = ClusterAccess::read(&client, None).await?;
@@ -83,7 +85,8 @@ pub(super) async fn assign(visit: Visit) -> PageOutcome {
 
 pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     let access = ClusterAccess::read(&visit.client(), None).await?;
-    let (role, member) = (access.role(named(&visit)?)?, visit.exact("member").unwrap_or_default());
+    let role = access.role(named(&visit)?)?;
+    let member = visit.exact("member").unwrap_or_default();
     if !role.lists(member) {
         return Err(PageFailure::not_found(format!("{member} is not a member of role '{}'", role.name)));
     }
@@ -96,7 +99,8 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn unassign(visit: Visit) -> PageOutcome {
-    let (role, client) = (named(&visit)?, visit.client());
+    let role = named(&visit)?;
+    let client = visit.client();
     let member = visit.exact("member").unwrap_or_default();
     let access = ClusterAccess::read(&client, None).await?;
     access.unassign(&client, role, &[member.to_owned()]).await?;
@@ -118,14 +122,16 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
-    let (role, client) = (named(&visit)?, visit.client());
+    let role = named(&visit)?;
+    let client = visit.client();
     ClusterAccess::read(&client, None).await?.delete_role(&client, role).await?;
     PageAnswer::done(visit.link(&["roles"]), format!("Deleted role {role}"))
 }
 
 fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageFailure> {
     let role = access.role(named(visit)?)?;
-    let (grants, may_change) = (grants_of(&role.acls), may_change(visit));
+    let grants = grants_of(&role.acls);
+    let may_change = may_change(visit);
     let add = visit.link(&["acls", "new"]).with("principal", format!("{ROLE}:{}", role.name));
     let extend = visit.link(&["roles", "new"]).with("role", &role.name).with("extend", "true");
     let rights = with_removal(with_rights(Listing::titled("Permissions", &grants)), visit)
@@ -146,7 +152,8 @@ fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageF
 
 fn members(visit: &Visit, role: &RoleDescription) -> Markup {
     let all = role.members.iter().map(|member| (member, true)).chain(role.dormant.iter().map(|member| (member, false)));
-    let (all, assign): (Vec<_>, _) = (all.collect(), role_link(visit, "assign", &role.name));
+    let all: Vec<_> = all.collect();
+    let assign = role_link(visit, "assign", &role.name);
     let table = Listing::titled("Members", &all)
         .column("Member", |(member, counts)| {
             html! { (principal(visit, member)) @if !counts { " " (badge(Tone::Warn, "inactive")) } }
@@ -224,7 +231,8 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
         }
         (field(visit, "extend", "If the role already exists, add these permissions to it").checkbox())
     };
-    let (action, button) = (visit.link(&["roles", "new"]), html! { button.primary { "Create" } });
+    let action = visit.link(&["roles", "new"]);
+    let button = html! { button.primary { "Create" } };
     let form = form_card("Choose a preset", &action, fields, button, &visit.link(&["roles"]));
     let warning =
         html! { @if let Some(warning) = access.closing_warning() { (banner(Tone::Warn, warning, html! {})) } };
@@ -233,7 +241,8 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
 
 /// Asks before a change that takes the role's rights from clients.
 fn confirmation(visit: &Visit, role: &RoleDescription, deed: &str, effect: Markup) -> PageOutcome {
-    let (back, grants) = (role_link(visit, "role", &role.name), grants_of(&role.acls));
+    let back = role_link(visit, "role", &role.name);
+    let grants = grants_of(&role.acls);
     let form = form_card(
         "Confirm",
         &visit.here(),

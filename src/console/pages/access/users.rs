@@ -40,7 +40,9 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let rights = UserRights::read(&visit.client(), named(&visit)?).await?;
-    let (user, grants, may_change) = (&rights.user, grants_of(&rights.acls), may_change(&visit));
+    let user = &rights.user;
+    let grants = grants_of(&rights.acls);
+    let may_change = may_change(&visit);
     let add = visit.link(&["acls", "new"]).with("principal", format!("{USER}:{}", user.name));
     let table = with_rights(Listing::titled("Permissions", &grants))
         .column("Source", |grant| principal(&visit, &grant.principal))
@@ -115,13 +117,15 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
                 inherits them.").checkbox())
         }
     };
-    let (action, back) = (user_link(&visit, "delete", &user.name), user_link(&visit, "user", &user.name));
+    let action = user_link(&visit, "delete", &user.name);
+    let back = user_link(&visit, "user", &user.name);
     let form = form_card("Confirm", &action, fields, html! { button.primary.danger { "Delete user" } }, &back);
     ConsolePage::new(MenuEntry::USERS, "Delete user").below(&user.name, back).body(form).show()
 }
 
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
-    let (user, client) = (named(&visit)?, visit.client());
+    let user = named(&visit)?;
+    let client = visit.client();
     let acls = if visit.flag("acls") { UserRights::read(&client, user).await?.bequest } else { Vec::new() };
     delete_user(&client, user, &acls).await?;
     PageAnswer::done(visit.link(&["users"]), format!("Deleted user {user}"))
@@ -140,7 +144,8 @@ async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(
 fn new_page(visit: &Visit) -> ConsolePage {
     let fields =
         html! { (field(visit, "user", "Username").required().placeholder("alice").text()) (password_fields(visit)) };
-    let (action, button) = (visit.link(&["users", "new"]), html! { button.primary { "Create" } });
+    let action = visit.link(&["users", "new"]);
+    let button = html! { button.primary { "Create" } };
     let form =
         form_card("SCRAM-SHA-256 and SCRAM-SHA-512 credentials", &action, fields, button, &visit.link(&["users"]));
     ConsolePage::new(MenuEntry::USERS, "Create user").body(form)
@@ -151,7 +156,8 @@ fn password_page(visit: &Visit, user: &str) -> ConsolePage {
         (password_fields(visit))
         p.muted { "New connections must use the new password. The user will be logged out of the console." }
     };
-    let (action, back) = (user_link(visit, "password", user), user_link(visit, "user", user));
+    let action = user_link(visit, "password", user);
+    let back = user_link(visit, "user", user);
     let form = form_card("SCRAM credentials", &action, fields, html! { button.primary { "Save" } }, &back);
     ConsolePage::new(MenuEntry::USERS, "Set password").below(user, back).body(form)
 }

@@ -38,7 +38,8 @@ pub(super) fn hindrances(report: &BalancingReport) -> Markup {
 }
 
 pub(super) fn figures(report: &BalancingReport) -> Markup {
-    let (moving, throttle) = (report.under_way.len(), byte_size(report.throttle_bytes_per_second));
+    let moving = report.under_way.len();
+    let throttle = byte_size(report.throttle_bytes_per_second);
     html! {
         div {
             @if report.partitions_left > 0 {

@@ -10,7 +10,8 @@ use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport, 
 use ottla_tools::balancing::{self, BalancingRequests, words};
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let (client, inquiry) = (visit.client(), BalancingInquiry { moves_named: MOVES_LISTED, ..Default::default() });
+    let client = visit.client();
+    let inquiry = BalancingInquiry { moves_named: MOVES_LISTED, ..Default::default() };
     let in_force = balancing::report(&client, &inquiry).await?;
     let is_draining = in_force.brokers.iter().any(|broker| broker.is_draining && broker.replicas > 0);
     let is_idle = !(in_force.is_continuous || in_force.is_running_once || is_draining || in_force.partitions_left > 0);
@@ -32,7 +33,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 
 /// With `is_idle`, the plan is that of a run which is not ordered. The buttons are here because they change with it.
 fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
-    let (has_work, has_obstacles) = (report.partitions_left > 0, !report.obstacles.is_empty());
+    let has_work = report.partitions_left > 0;
+    let has_obstacles = !report.obstacles.is_empty();
     let (tone, sentence) = match BalancingRequests::of_report(report).sentence().filter(|_| !is_idle) {
         Some(requests) => (Tone::Plain, requests),
         None if has_work && is_idle => (Tone::Plain, "The cluster is unbalanced, and balancing is not running".into()),

@@ -28,7 +28,8 @@ pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
     match planned {
         Err(failure) if failure.status == 400 => page.body(card("Replicas", choice)).failed(&failure).show(),
         planned => {
-            let (report, effect) = (planned?, "The controller spreads replicas and leaders evenly across brokers.");
+            let report = planned?;
+            let effect = "The controller spreads replicas and leaders evenly across brokers.";
             let request = request_card(&visit, &report, ("run", "factor"), effect);
             page.body(html! { div.columns { (request) (card("Replicas", choice)) } (whole_plan(&visit, &report)) })
                 .show()
@@ -37,7 +38,8 @@ pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn start_run(visit: Visit) -> PageOutcome {
-    let (client, factor) = (visit.client(), factor(&visit)?);
+    let client = visit.client();
+    let factor = factor(&visit)?;
     balancing::plan_run(&client, factor, 0).await?;
     balancing::start_run(&client, factor).await?;
     done(&visit, "Balancing run started".into())

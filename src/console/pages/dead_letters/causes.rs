@@ -20,7 +20,8 @@ pub(super) fn causes_link(visit: &Visit, topic: &str) -> Link {
 }
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let (topic, (client, _permit)) = (visit.text("name"), visit.reader()?);
+    let topic = visit.text("name");
+    let (client, _permit) = visit.reader()?;
     let plan = RedrivePlan { again: visit.flag("again"), ..RedrivePlan::of(topic) };
     let count = partition_count(&client, topic).await?;
     let found = survey(&client, &plan, count, client.env().now() + SURVEY_TIME_MAX).await?;
@@ -66,7 +67,8 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
         _ => empty("No pending records", html! { p { "All records were redriven. They are kept until they expire." } }),
     };
     let error = |(cause, count): &(&LetterCause, &CauseCount)| {
-        let (id, error) = (format!("{:x}", cause.id()), count.error.as_ref().unwrap_or(&cause.error));
+        let id = format!("{:x}", cause.id());
+        let error = count.error.as_ref().unwrap_or(&cause.error);
         let text = if error.is_empty() {
             html! { span.muted { "No error message" } }
         } else {

@@ -32,8 +32,10 @@ type RedriveEnd = (RedriveReport, Result<(), String>);
 
 pub(super) async fn preview(visit: Visit) -> PageOutcome {
     let (plan, scope) = requested(&visit).await?;
-    let (plan, (client, _permit)) = (RedrivePlan { is_dry_run: true, ..plan }, visit.reader()?);
-    let (deadline, mut unread) = (client.env().now() + DRY_RUN_TIME_MAX, 0);
+    let plan = RedrivePlan { is_dry_run: true, ..plan };
+    let (client, _permit) = visit.reader()?;
+    let deadline = client.env().now() + DRY_RUN_TIME_MAX;
+    let mut unread = 0;
     let mut watch = |progress: RedriveProgress| {
         unread = progress.total - progress.looked_at;
         if client.env().now() < deadline { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -68,8 +70,11 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let count = visit.number::<u64>("count", "Count")?.filter(|_| scope.offsets.is_some());
     let count = count.ok_or_else(|| PageFailure::invalid("Preview the redrive before you start it"))?;
     let rate = visit.number::<std::num::NonZeroU32>("rate", "Rate limit")?.map(u32::from);
-    let (plan, (client, permit)) = (RedrivePlan { rate, records_max: Some(count), ..plan }, visit.reader()?);
-    let (env, back, principal) = (client.env().clone(), causes_link(&visit, &plan.topic), visit.caller.name());
+    let plan = RedrivePlan { rate, records_max: Some(count), ..plan };
+    let (client, permit) = visit.reader()?;
+    let env = client.env().clone();
+    let back = causes_link(&visit, &plan.topic);
+    let principal = visit.caller.name();
     let deadline = (!visit.wants_updates).then(|| env.now() + SILENT_TIME_MAX);
     let (teller, progress) = watch::channel(0);
     // A task, because a request that is dropped would end between sending letters and remembering them.
@@ -83,7 +88,10 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
             }
         };
         let (report, ended) = Box::pin(run_as(&client, &plan, &scope, &mut watch)).await;
-        let (topic, to, sent, refused) = (&plan.topic, &plan.to, report.sent(), report.refused());
+        let topic = &plan.topic;
+        let to = &plan.to;
+        let sent = report.sent();
+        let refused = report.refused();
         tracing::info!(?principal, ?topic, ?to, sent, refused, error = ?ended.as_ref().err(), "redrive ended");
         drop(permit);
         (report, ended)
@@ -121,7 +129,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
 
 /// The plan and the scope of a request whose caller may read the letters and remember what was sent.
 async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFailure> {
-    let (topic, to) = (visit.text("name"), Some(visit.text("to")).filter(|to| !to.is_empty()).map(str::to_owned));
+    let topic = visit.text("name");
+    let to = Some(visit.text("to")).filter(|to| !to.is_empty()).map(str::to_owned);
     let mut plan = RedrivePlan { to, again: visit.flag("again"), is_from_console: true, ..RedrivePlan::of(topic) };
     plan.filter.origins.extend(Some(visit.text("from")).filter(|from| !from.is_empty()).map(str::to_owned));
     partition_count(&visit.client(), topic).await?;

@@ -25,11 +25,13 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
     let client = visit.client();
     let (topics, named) = join(client.describe_topics(None, false), client.dead_letter_topics()).await;
     let failure = named.as_ref().err().map(|error| String::from(error.clone()));
-    let (mut topics, mut named) = (topics?, named.unwrap_or_default());
+    let mut topics = topics?;
+    let mut named = named.unwrap_or_default();
     topics.retain(|topic| named.contains_key(&topic.name) || has_usual_name(&topic.name));
     let offsets = offset_counts(&client, &topics).await;
     let rows = topics.iter().map(|TopicDescription { name, .. }| {
-        let (groups, offsets) = (named.remove(name).unwrap_or_default(), offsets.get(name).copied().flatten());
+        let groups = named.remove(name).unwrap_or_default();
+        let offsets = offsets.get(name).copied().flatten();
         LetterTopic { name: name.clone(), groups, offsets }
     });
     let mut rows: Vec<_> = rows.collect();
@@ -100,7 +102,8 @@ async fn offset_counts(client: &KafkaClient, topics: &[TopicDescription]) -> BTr
         join(client.offsets_at(&starts, Visible::Committed), client.offsets_at(&ends, Visible::Committed)).await;
     let mut counts = BTreeMap::new();
     for ((name, start), end) in starts.into_iter().zip(ends.into_values()) {
-        let (sum, count) = (counts.entry(name.topic).or_insert(Some(0)), start.ok().zip(end.ok()));
+        let sum = counts.entry(name.topic).or_insert(Some(0));
+        let count = start.ok().zip(end.ok());
         *sum = sum.zip(count).map(|(sum, (start, end))| sum + end.max(start).abs_diff(start));
     }
     counts

@@ -14,7 +14,8 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn apply(visit: Visit) -> PageOutcome {
-    let (id, topic) = (group_id(&visit), visit.text("topic"));
+    let id = group_id(&visit);
+    let topic = visit.text("topic");
     let done = match topic {
         "" => delete_group(&visit.client(), id).await,
         _ => delete_topic(&visit, topic).await,
@@ -37,12 +38,14 @@ async fn delete_topic(visit: &Visit, topic: &str) -> Result<(), GroupChangeError
 }
 
 async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
-    let (mut report, topic) = (named_report(visit).await?, visit.text("topic"));
+    let mut report = named_report(visit).await?;
+    let topic = visit.text("topic");
     report.partitions.retain(|it| it.committed.is_some() && (topic.is_empty() || it.topic == topic));
     if !topic.is_empty() && report.partitions.is_empty() {
         return Err(PageFailure::not_found(format!("The group has no committed offsets for topic {topic}")));
     }
-    let (id, members) = (group_id(visit), report.overview.members);
+    let id = group_id(visit);
+    let members = report.overview.members;
     let (title, is_busy) = if topic.is_empty() { ("Delete group", members > 0) } else { ("Delete offsets", false) };
     let may_delete = visit.caller.may_see(Operation::Delete, ResourceType::Group, id);
     let count = counted(report.partitions.len() + report.partitions_left_out, "partition");

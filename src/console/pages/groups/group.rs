@@ -19,7 +19,8 @@ use ottla_tools::groups::{
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let mut report = named_report(&visit).await?;
     report.backlog_keys = backlog_keys(&visit, &report).await;
-    let (group, topics) = (&report.overview, report.topics());
+    let group = &report.overview;
+    let topics = report.topics();
     let held = if topics.is_empty() {
         html! {}
     } else {

@@ -46,7 +46,8 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
     let changes: Option<Vec<_>> = visit.text("plan").split(' ').map(read_move).collect();
     let changes =
         changes.ok_or_else(|| PageFailure::invalid("The form contains no valid offsets. Preview the reset first"))?;
-    let (id, report) = (group_id(&visit), named_report(&visit).await?);
+    let id = group_id(&visit);
+    let report = named_report(&visit).await?;
     if let Err(why) = apply_reset(&visit.client(), id, &changes).await {
         return action_page(&visit, TITLE).body(form(&visit, &report)).failed(&why.into()).show();
     }
@@ -67,7 +68,8 @@ async fn planned(visit: &Visit) -> Result<ResetPlan, PageFailure> {
 }
 
 fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
-    let (value, expected) = (visit.text("value"), |what: &str| PageFailure::invalid(format!("Value: expected {what}")));
+    let value = visit.text("value");
+    let expected = |what: &str| PageFailure::invalid(format!("Value: expected {what}"));
     match visit.text("to") {
         // A value beside these would be ignored, and the person may have meant it.
         "earliest" | "latest" if !value.is_empty() => {
@@ -88,7 +90,8 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
 }
 
 fn form(visit: &Visit, report: &GroupReport) -> Markup {
-    let (topics, topic) = (report.topics(), field(visit, "topic", "Topic"));
+    let topics = report.topics();
+    let topic = field(visit, "topic", "Topic");
     let options = [("", "All of the group's topics")].into_iter().chain(topics.iter().map(|topic| (*topic, *topic)));
     let hint = "For example: -2h, 2026-02-05T19:00:00Z or -100";
     let body = html! {

@@ -37,7 +37,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 }
 
 async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
-    let (client, order) = (visit.client(), order_of(visit));
+    let client = visit.client();
+    let order = order_of(visit);
     let selection = RecordSelection::of(visit, &client, count).await?;
     let _turn = visit.turn_for_records().await;
     // A page begins at the place that its link names, so it may be read against the order in which it is shown.
@@ -93,7 +94,8 @@ fn pager(visit: &Visit, selection: &RecordSelection, shown: &OffsetRanges, order
 
 /// Markers and compaction leave offsets without records, so these are not called records.
 fn extent(selection: &RecordSelection) -> String {
-    let (chosen, stored) = (offset_count(&selection.chosen), offset_count(&selection.stored));
+    let chosen = offset_count(&selection.chosen);
+    let stored = offset_count(&selection.stored);
     let part = if chosen < stored { format!("{} of ", grouped(chosen)) } else { String::new() };
     match Vec::from_iter(&selection.stored)[..] {
         [(partition, Range { start, end })] if start < end => {

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn invalid_and_large_values_have_no_cells() {
-        let (columns, large) = (FieldColumns::parse("id"), format!(r#"{{"id":1{}}}"#, " ".repeat(VALUE_BYTES_MAX)));
+        let columns = FieldColumns::parse("id");
+        let large = format!(r#"{{"id":1{}}}"#, " ".repeat(VALUE_BYTES_MAX));
         assert!(
             columns.cells(br#"{"id":1,"#, str::len).is_none() && columns.cells(large.as_bytes(), str::len).is_none()
         );

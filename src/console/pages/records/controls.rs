@@ -48,7 +48,8 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
 
 /// The form that chooses the records of a topic with `count` partitions, and how they are shown.
 pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
-    let (topic, cause) = (&*visit.parameters[0], visit.text("cause"));
+    let topic = &*visit.parameters[0];
+    let cause = visit.text("cause");
     let unfiltered = records_link(visit, topic, &[]);
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition");
@@ -103,7 +104,8 @@ pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
 
 /// A link for each chosen or suggested field, which removes or adds its column. The page keeps its position.
 pub(super) fn column_choice(visit: &Visit, columns: &FieldColumns) -> Markup {
-    let (chosen, suggested) = (columns.names(), columns.suggested());
+    let chosen = columns.names();
+    let suggested = columns.suggested();
     let offered: Vec<_> = suggested.iter().filter(|field| !chosen.contains(&field.as_str())).collect();
     let offered = if chosen.len() < COLUMNS_MAX { &offered[..] } else { &[] };
     let (first, more) = offered.split_at(offered.len().min(CHIPS_SHOWN_MAX.saturating_sub(chosen.len())));

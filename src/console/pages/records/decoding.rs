@@ -113,7 +113,8 @@ impl PartDecoder {
         part: KeyOrValue,
         worker: &mut SchemaWorker,
     ) -> Option<DecodedPart> {
-        let (stored, format) = (stored_part(record, part)?, self.formats[part as usize]);
+        let stored = stored_part(record, part)?;
+        let format = self.formats[part as usize];
         if !matches!(format, PartFormat::Auto | PartFormat::Schema | PartFormat::Protobuf) {
             return Some(match format.text(stored) {
                 Ok(bytes) => DecodedPart { bytes, format, schema: None, message: None, failure: None },

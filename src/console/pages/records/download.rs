@@ -49,7 +49,9 @@ enum DownloadFormat {
 }
 
 pub(super) async fn lines(visit: Visit) -> PageOutcome {
-    let (topic, filter, (client, permit)) = (&*visit.parameters[0], filter_of(&visit)?, visit.reader()?);
+    let topic = &*visit.parameters[0];
+    let filter = filter_of(&visit)?;
+    let (client, permit) = visit.reader()?;
     let count = partition_count(&client, topic).await?;
     let mut selection = RecordSelection::of(&visit, &client, count).await?;
     if let Some(why) = selection.failures.pop() {
@@ -142,7 +144,8 @@ fn write_line(
 }
 
 fn line_field(decoded: &DecodedPart) -> DecodedField<'_> {
-    let (bytes, text) = (Some(&decoded.bytes[..]), str::from_utf8(&decoded.bytes).unwrap_or_default());
+    let bytes = Some(&decoded.bytes[..]);
+    let text = str::from_utf8(&decoded.bytes).unwrap_or_default();
     if let Some(why) = &decoded.failure {
         return DecodedField::Failed(bytes, why);
     }

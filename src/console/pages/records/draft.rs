@@ -80,7 +80,9 @@ impl RecordDraft {
 
     /// Examples of the schemas that the request selects, or else of the topic's own.
     pub(super) async fn of_examples(visit: &Visit, subjects: &[String]) -> RecordDraft {
-        let (mut draft, registry, now_s) = (RecordDraft::default(), visit.registry(), visit.now_ms() / 1000);
+        let mut draft = RecordDraft::default();
+        let registry = visit.registry();
+        let now_s = visit.now_ms() / 1000;
         for part in KeyOrValue::BOTH {
             let own = part.subject(&visit.parameters[0]);
             let subject = visit.exact(&format!("{}-subject", part.name())).unwrap_or(&own);

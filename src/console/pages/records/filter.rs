@@ -282,7 +282,8 @@ mod tests {
                 let count = 1 + below(most);
                 (0..count).map(|_| pieces[below(pieces.len())]).collect::<String>()
             });
-            let (place, test) = (PLACES[below(PLACES.len())].0, TESTS[below(TESTS.len())].0);
+            let place = PLACES[below(PLACES.len())].0;
+            let test = TESTS[below(TESTS.len())].0;
             match parse([place, &format!("/{name}"), test, &text]) {
                 Ok(filter) => {
                     let filter = filter.unwrap();

@@ -48,8 +48,11 @@ struct LiveView {
 }
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let ((client, _permit), filter) = (visit.reader()?, filter_of(&visit)?);
-    let (ends, gaps, began) = (BTreeMap::new(), html! {}, client.env().now());
+    let (client, _permit) = visit.reader()?;
+    let filter = filter_of(&visit)?;
+    let ends = BTreeMap::new();
+    let gaps = html! {};
+    let began = client.env().now();
     let mut view = LiveView {
         visit: visit.clone(),
         client,
@@ -99,13 +102,16 @@ impl LiveView {
     /// Waits, and looks. Returns what the page is to show of it, and whether the view goes on.
     async fn step(&mut self) -> (Vec<PageUpdate>, bool) {
         self.client.env().sleep(LOOK_EVERY).await;
-        let (mut updates, gaps_before) = (Vec::new(), self.gaps.clone());
+        let mut updates = Vec::new();
+        let gaps_before = self.gaps.clone();
         let mut goes_on = self.client.env().now() - self.began < FOLLOW_TIME_MAX;
         match self.look().await {
             Ok((selection, rows, scan)) => {
-                let (left, columns) = (scan.windows.left(), &scan.sieve.columns);
+                let left = scan.windows.left();
+                let columns = &scan.sieve.columns;
                 let skipped = offset_count(&left);
-                (self.shown, self.skipped) = (self.shown + rows.len(), self.skipped + skipped);
+                self.shown = self.shown + rows.len();
+                self.skipped = self.skipped + skipped;
                 let new = html! {
                     (record_rows(&self.visit, columns, &rows))
                     @if skipped > 0 {
@@ -130,7 +136,8 @@ impl LiveView {
 
     /// The newest records since the last look, and the scan, which knows the offsets that it has passed over.
     async fn look(&mut self) -> Result<(RecordSelection, Vec<RecordRow>, RecordScan<RecordRow>), PageFailure> {
-        let (visit, topic) = (&self.visit, &*self.visit.parameters[0]);
+        let visit = &self.visit;
+        let topic = &*self.visit.parameters[0];
         let count = partition_count(&self.client, topic).await?;
         let mut selection = RecordSelection::of(visit, &self.client, count).await?;
         self.only_partition = (count > MERGED_MAX || !visit.text("partition").is_empty()).then_some(selection.first);

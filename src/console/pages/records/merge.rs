@@ -151,10 +151,13 @@ mod tests {
                 seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
                 ((seed >> 33) % bound) as i64
             };
-            let (mut log, mut now_ms) = (NoisyLog::default(), 1000);
+            let mut log = NoisyLog::default();
+            let mut now_ms = 1000;
             for producer in 0..below(40) {
                 log.end += [0, 0, 0, 0, 3, 1_000_000_000][below(6) as usize];
-                let (first, kind, is_large) = (log.end, below(4), below(12) == 0);
+                let first = log.end;
+                let kind = below(4);
+                let is_large = below(12) == 0;
                 let mut batch = BatchBuilder::new(0);
                 if kind < 2 {
                     batch = batch.producer(producer, 0, 0).transactional();
@@ -201,7 +204,9 @@ mod tests {
         let mut left: OffsetRanges = (0..).zip(logs).map(|(partition, log)| (partition, 0..log.end)).collect();
         let mut all = Vec::new();
         while offset_count(&left) > 0 {
-            let (mut merged, mut page, mut rounds) = (MergedWindows::new(&left, order, 7), Vec::new(), 0);
+            let mut merged = MergedWindows::new(&left, order, 7);
+            let mut page = Vec::new();
+            let mut rounds = 0;
             loop {
                 page.extend(std::iter::from_fn(|| merged.pop()).take(7 - page.len()));
                 if page.len() == 7 || merged.is_spent() || rounds >= rounds_max && !page.is_empty() {
@@ -212,7 +217,8 @@ mod tests {
                     let fetched = logs[window.partition as usize].fetch(window.next_fetch(), place == 0);
                     let picked = window.take(fetched, &mut |record| Ok(record.offset % every == 0)).unwrap();
                     let rows = picked.iter().map(|record| {
-                        let (offset, timestamp_ms) = (record.offset, record.timestamp_ms);
+                        let offset = record.offset;
+                        let timestamp_ms = record.timestamp_ms;
                         MergedRow { offset, timestamp_ms, row: (record.partition, offset) }
                     });
                     merged.put(window, rows.collect());

@@ -165,20 +165,24 @@ fn is_unedited(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> bool {
 
 /// A copy keeps its schema version. Any other record gets the latest one.
 async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Result<Bytes, PageFailure> {
-    let (text, [subject, message]) = (typed(visit, part.name()), selected(visit, part));
+    let text = typed(visit, part.name());
+    let [subject, message] = selected(visit, part);
     if subject.is_empty() {
         return Ok(text.into());
     }
-    let (registry, named) = (visit.registry(), format!("{}: cannot serialize with schema {subject}", part.label()));
+    let registry = visit.registry();
+    let named = format!("{}: cannot serialize with schema {subject}", part.label());
     let schema = match original.schema.clone().filter(|schema| schema.subject == subject) {
         Some(schema) => schema,
         None => Arc::new(registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?),
     };
-    let (id, query) = (schema.id.to_string(), format!("subject={}", encode_segment(subject)));
+    let id = schema.id.to_string();
+    let query = format!("subject={}", encode_segment(subject));
     let request = RegistryRequest { method: "GET", path: &["schemas", "ids", &id], query: &query };
     let rules = check_rules(&registry.send(&visit.caller, request, None).await?);
     rules.map_err(|why| PageFailure::invalid(format!("{named}: {why}")))?;
-    let (message, _room) = (message.to_owned(), visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?);
+    let message = message.to_owned();
+    let _room = visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?;
     let encoded = registry.work(move |worker| {
         let parsed = worker.parsed(&schema)?;
         let indexes = match parsed.message_types().len() {
@@ -221,7 +225,9 @@ fn parse_headers(text: &str, copy: &RecordDraft) -> Result<Vec<Header>, String> 
 }
 
 async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> ConsolePage {
-    let (topic, mut subjects, is_copy) = (&*visit.parameters[0], subjects(visit).await, copy.is_some());
+    let topic = &*visit.parameters[0];
+    let mut subjects = subjects(visit).await;
+    let is_copy = copy.is_some();
     let draft = match copy {
         Some(copy) => copy,
         None => RecordDraft::of_examples(visit, &subjects).await,
@@ -234,7 +240,8 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
     subjects.dedup();
     subjects.truncate(SUBJECTS_OFFERED_MAX);
     let [key, value] = &draft.parts;
-    let (key_messages, value_messages) = (key.messages(visit).await, value.messages(visit).await);
+    let key_messages = key.messages(visit).await;
+    let value_messages = value.messages(visit).await;
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition").initial(&draft.partition);
     let partition = partition.hint(if count > 1 { "Automatic finds the partition that holds the key." } else { "" });
@@ -243,8 +250,8 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
         (false, true) => "",
         (false, false) => "If you select a schema, enter JSON. It is serialized with the latest schema version.",
     };
-    let (key_placeholder, value_placeholder) =
-        (key.placeholder().unwrap_or("null".into()), value.placeholder().unwrap_or_default());
+    let key_placeholder = key.placeholder().unwrap_or("null".into());
+    let value_placeholder = value.placeholder().unwrap_or_default();
     let tombstone = field(visit, "tombstone", "Tombstone").initial(if draft.is_tombstone { "true" } else { "" });
     let body = html! {
         section.card { form.padded.stack method="post" action=(records_link(visit, topic, &["new"])) {

@@ -36,10 +36,14 @@ const HEADER_BYTES_MAX: usize = 16 << 10;
 type WholeRecord = (ScannedRecord, Record, Arc<RecordSieve>);
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let (topic, _turn) = (&*visit.parameters[0], visit.turn_for_records().await);
+    let topic = &*visit.parameters[0];
+    let _turn = visit.turn_for_records().await;
     let found = requested_record(&visit, &visit.parameters[1], &visit.parameters[2]).await?;
-    let (record, sieve, origin) = (found.0.clone(), Arc::clone(&found.2), LetterOrigin::read(&found.1.headers));
-    let (partition, offset) = (record.partition, record.offset);
+    let record = found.0.clone();
+    let sieve = Arc::clone(&found.2);
+    let origin = LetterOrigin::read(&found.1.headers);
+    let partition = record.partition;
+    let offset = record.offset;
     let [older, newer] = if visit.flag("inline") { [None; 2] } else { neighbours(&visit, &sieve, &record).await? };
     let original = match (origin.partition, origin.offset) {
         (Some(partition), Some(offset)) => Some(read(&visit, &origin.topic, partition, offset).await),
@@ -79,7 +83,8 @@ async fn neighbours(
     sieve: &Arc<RecordSieve>,
     record: &ScannedRecord,
 ) -> Result<[Option<Offset>; 2], PageFailure> {
-    let (partition, offset) = (record.partition, record.offset);
+    let partition = record.partition;
+    let offset = record.offset;
     let (start, end) = visit.client().ends(&sieve.topic, partition).await?;
     let older = first_of(sieve, partition, start.min(offset)..offset, ScanOrder::NewestFirst).await;
     let newer = first_of(sieve, partition, offset + 1..end.max(offset + 1), ScanOrder::OldestFirst).await;
@@ -140,7 +145,8 @@ async fn first_of(
 }
 
 fn summary(visit: &Visit, record: &ScannedRecord) -> Markup {
-    let (batch, age_ms) = (&record.batch, visit.now_ms().saturating_sub(record.timestamp_ms));
+    let batch = &record.batch;
+    let age_ms = visit.now_ms().saturating_sub(record.timestamp_ms);
     let codec = batch.codec().ok().filter(|codec| *codec != ottla_records::Codec::None);
     html! {
         @if batch.timestamp_type_is_append() { "Appended " } @else { "Created " }
@@ -205,7 +211,8 @@ fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWo
     let (record, content, sieve) = found;
     let title =
         |noun: &str| if prefix.is_empty() { noun.to_owned() } else { format!("{prefix}{}", noun.to_lowercase()) };
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let partition = record.partition.to_string();
+    let offset = record.offset.to_string();
     let download = |part: KeyOrValue| records_link(visit, &sieve.topic, &[&partition, &offset, part.name()]);
     html! {
         @for part in KeyOrValue::BOTH {

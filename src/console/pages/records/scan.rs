@@ -93,9 +93,13 @@ impl RecordSieve {
         topic: &str,
         filter: Option<RecordFilter>,
     ) -> Result<Arc<Self>, PageFailure> {
-        let (decoder, registry) = (PartDecoder::new(visit, topic).await?, visit.registry());
-        let (topic, client) = (topic.to_owned(), client.clone());
-        let (record_bytes_max, memory, undecoded) = (visit.record_bytes_max(), visit.caller.memory(), OnceLock::new());
+        let decoder = PartDecoder::new(visit, topic).await?;
+        let registry = visit.registry();
+        let topic = topic.to_owned();
+        let client = client.clone();
+        let record_bytes_max = visit.record_bytes_max();
+        let memory = visit.caller.memory();
+        let undecoded = OnceLock::new();
         Ok(Arc::new(RecordSieve {
             topic,
             decoder,
@@ -160,9 +164,10 @@ impl<T: Send + 'static> RecordScan<T> {
         rows: usize,
         make_row: RowMaker<T>,
     ) -> RecordScan<T> {
-        let (windows, is_long) =
-            (MergedWindows::new(ranges, order, rows), sieve.filter.is_some() || rows > PAGE_ROWS_MAX);
-        let (sieve, memory_wait) = (Arc::clone(sieve), MEMORY_WAIT);
+        let windows = MergedWindows::new(ranges, order, rows);
+        let is_long = sieve.filter.is_some() || rows > PAGE_ROWS_MAX;
+        let sieve = Arc::clone(sieve);
+        let memory_wait = MEMORY_WAIT;
         let copies = if sieve.decoder.formats.iter().any(|format| format.expands()) { 4 } else { 2 };
         RecordScan {
             sieve,
@@ -186,7 +191,9 @@ impl<T: Send + 'static> RecordScan<T> {
 
     /// The next rows whose place in the order is certain. Whatever the limits, it reads something.
     pub(super) async fn advance(&mut self, limits: ScanLimits) -> Result<Vec<T>, PageFailure> {
-        let (began, had_bytes, had_left) = (self.sieve.env().now(), self.windows.bytes(), self.left());
+        let began = self.sieve.env().now();
+        let had_bytes = self.windows.bytes();
+        let had_left = self.left();
         let mut rows = Vec::new();
         loop {
             rows.extend(std::iter::from_fn(|| self.windows.pop()).take(limits.rows - rows.len()));
@@ -211,9 +218,11 @@ impl<T: Send + 'static> RecordScan<T> {
 
     /// One fetch of each partition that the order waits for.
     async fn round(&mut self) -> Result<(), PageFailure> {
-        let (sieve, wanted) = (Arc::clone(&self.sieve), self.windows.wanted());
+        let sieve = Arc::clone(&self.sieve);
+        let wanted = self.windows.wanted();
         let asked = wanted.iter().map(|window| (window.partition, window.next_fetch())).collect();
-        let (mut responses, mut fetched) = (sieve.client.fetch_stored(&sieve.topic, &asked).await, Vec::new());
+        let mut responses = sieve.client.fetch_stored(&sieve.topic, &asked).await;
+        let mut fetched = Vec::new();
         for mut window in wanted {
             let partition = window.partition;
             let outcome = match responses.remove(&partition).unwrap_or(Ok(None)) {
@@ -253,7 +262,8 @@ impl<T: Send + 'static> RecordScan<T> {
 
     async fn take(&mut self, fetched: Vec<(ScanWindow, FetchedBatches)>) -> Result<(), PageFailure> {
         for (mut window, batches) in fetched {
-            let (sieve, make_row) = (Arc::clone(&self.sieve), self.make_row);
+            let sieve = Arc::clone(&self.sieve);
+            let make_row = self.make_row;
             window.record_bytes_max = sieve.record_bytes_max;
             let room =
                 sieve.memory.reserve_within(self.copies * window.held_bytes_max(&batches), self.memory_wait).await?;
@@ -265,7 +275,8 @@ impl<T: Send + 'static> RecordScan<T> {
                     _ => Ok(sieve.picks(record, worker)),
                 });
                 let row = |record: ScannedRecord| {
-                    let (offset, timestamp_ms) = (record.offset, record.timestamp_ms);
+                    let offset = record.offset;
+                    let timestamp_ms = record.timestamp_ms;
                     MergedRow { offset, timestamp_ms, row: make_row(record, &sieve, worker) }
                 };
                 (window, picked.map(|picked| picked.into_iter().map(row).collect::<Vec<_>>()))

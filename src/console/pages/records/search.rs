@@ -108,7 +108,8 @@ impl RecordSearch {
 
     /// Searches for a moment. Returns what the page is to show of it, and whether the run goes on.
     async fn step(&mut self) -> (Vec<PageUpdate>, bool) {
-        let (room, bytes) = (RUN.rows - self.found, RUN.bytes - self.scan.windows.bytes());
+        let room = RUN.rows - self.found;
+        let bytes = RUN.bytes - self.scan.windows.bytes();
         let mut rows = match self.scan.advance(ScanLimits { rows: room, bytes, time: UPDATE_EVERY }).await {
             Ok(rows) => rows,
             Err(why) => return (vec![PageUpdate::append("gaps", banner(Tone::Bad, &why.message, html! {}))], false),
@@ -145,7 +146,8 @@ impl RecordSearch {
     }
 
     fn progress(&self) -> Markup {
-        let ([found, searched, bytes], left) = (self.tally(), self.scan.left());
+        let [found, searched, bytes] = self.tally();
+        let left = self.scan.left();
         html! {
             span {
                 strong { (grouped(found)) @if found == 1 { " match" } @else { " matches" } }

@@ -83,11 +83,12 @@ pub(super) fn chosen_link(visit: &Visit, below: &[&str]) -> Link {
 impl RecordSelection {
     /// Asks the leaders of a topic with `count` partitions.
     pub(super) async fn of(visit: &Visit, client: &KafkaClient, count: usize) -> Result<RecordSelection, PageFailure> {
-        let (topic, partitions) = (&*visit.parameters[0], partitions_of(visit, count)?);
+        let topic = &*visit.parameters[0];
+        let partitions = partitions_of(visit, count)?;
         let from = position_of(visit, "from", "From")?.unwrap_or(LogPosition::Start);
         let until = position_of(visit, "until", "Before")?.unwrap_or(LogPosition::End);
-        let (after, before) =
-            (places_of(visit, "after", partitions.start)?, places_of(visit, "before", partitions.start)?);
+        let after = places_of(visit, "after", partitions.start)?;
+        let before = places_of(visit, "before", partitions.start)?;
         let mut questions = vec![(START, Visible::Committed), (END, Visible::Committed)];
         for position in [from, until] {
             if let LogPosition::Time(ms) = position {
@@ -114,7 +115,8 @@ impl RecordSelection {
                     continue;
                 }
             };
-            let (stored, mut timed) = (found[0]..found[1].max(found[0]), found[3..].iter().copied());
+            let stored = found[0]..found[1].max(found[0]);
+            let mut timed = found[3..].iter().copied();
             let [start, end] = [from, until].map(|position| match position {
                 LogPosition::Start => stored.start,
                 LogPosition::End => stored.end,
@@ -140,7 +142,8 @@ impl RecordSelection {
 
     /// The link to exactly these offsets.
     pub(super) fn between(&self, link: Link, ranges: &OffsetRanges) -> Link {
-        let (after, before) = (self.places(ranges, |range| range.start), self.places(ranges, |range| range.end));
+        let after = self.places(ranges, |range| range.start);
+        let before = self.places(ranges, |range| range.end);
         link.with("after", after).with("before", before)
     }
 }

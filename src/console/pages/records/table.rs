@@ -109,7 +109,8 @@ pub(super) fn record_table(
         let is_number = |cells: &[Option<FieldCell>]| cells[column].as_ref().is_some_and(|cell| cell.is_number);
         rows.iter().any(|row| matches!(&row.value, ValueCells::Fields(cells) if is_number(cells)))
     };
-    let (fields, timestamp) = (columns.names(), html! { "Timestamp (" span.zone { "UTC" } ")" });
+    let fields = columns.names();
+    let timestamp = html! { "Timestamp (" span.zone { "UTC" } ")" };
     html! {
         (column_choice(visit, columns))
         div.scroll role="region" aria-label="Records" tabindex="0" { table.records.with-fields[!fields.is_empty()] {

@@ -70,7 +70,8 @@ impl ScanWindow {
     pub(super) fn new(partition: PartitionIndex, left: Range<Offset>, order: ScanOrder, keep: usize) -> ScanWindow {
         // In a topic with transactions every other offset may be a marker.
         let span = i64::try_from(keep).unwrap_or(i64::MAX).saturating_mul(2);
-        let (record_bytes_max, fetch_bytes) = (32 << 20, FIRST_FETCH_BYTES);
+        let record_bytes_max = 32 << 20;
+        let fetch_bytes = FIRST_FETCH_BYTES;
         ScanWindow { partition, left, reached_ms: None, bytes: 0, record_bytes_max, order, keep, span, fetch_bytes }
     }
 
@@ -100,7 +101,8 @@ impl ScanWindow {
         fetched: FetchedBatches,
         picks: RecordPicker<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
-        let (from, stored) = (self.next_fetch().0, fetched.records.clone());
+        let from = self.next_fetch().0;
+        let stored = fetched.records.clone();
         let (mut data, next) = fetched.data(from)?;
         data.retain(|(header, _)| header.base_offset < self.left.end);
         self.fetch_bytes = FETCH_BYTES;
@@ -140,7 +142,9 @@ impl ScanWindow {
         next: Offset,
         picks: RecordPicker<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
-        let (mut picked, keep, bytes_max) = (Vec::new(), self.keep, self.bytes + self.step_bytes());
+        let mut picked = Vec::new();
+        let keep = self.keep;
+        let bytes_max = self.bytes + self.step_bytes();
         for batch in data {
             let mut reached = None;
             let is_full = self.visit(batch, |record, bytes| {
@@ -149,7 +153,8 @@ impl ScanWindow {
                 Ok(picked.len() >= keep || bytes >= bytes_max)
             })?;
             if let Some((offset, timestamp_ms)) = reached {
-                (self.left.start, self.reached_ms) = (offset + 1, Some(timestamp_ms));
+                self.left.start = offset + 1;
+                self.reached_ms = Some(timestamp_ms);
             }
             if is_full {
                 return Ok(picked);
@@ -165,10 +170,15 @@ impl ScanWindow {
         from: Offset,
         picks: RecordPicker<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
-        let (mut picked, bytes_max) = (Vec::new(), self.bytes + self.step_bytes());
+        let mut picked = Vec::new();
+        let bytes_max = self.bytes + self.step_bytes();
         for batch in data.iter().rev() {
-            let (room, mut last, mut held_bytes) = (self.keep - picked.len(), VecDeque::new(), 0);
-            let (mut first_ms, mut has_more, step_bytes) = (None, false, self.step_bytes());
+            let room = self.keep - picked.len();
+            let mut last = VecDeque::new();
+            let mut held_bytes = 0;
+            let mut first_ms = None;
+            let mut has_more = false;
+            let step_bytes = self.step_bytes();
             self.visit(batch, |record, _| {
                 first_ms.get_or_insert(record.timestamp_ms);
                 if picks(&record)? {
@@ -208,7 +218,8 @@ impl ScanWindow {
                 Err(offset) => (*offset, header.max_timestamp),
             };
             self.bytes += found.as_ref().map_or(self.step_bytes(), Record::held_bytes);
-            let (partition, content) = (self.partition, found.ok());
+            let partition = self.partition;
+            let content = found.ok();
             match take(ScannedRecord { partition, offset, timestamp_ms, batch: *header, content }, self.bytes) {
                 Ok(false) => ControlFlow::Continue(()),
                 ended => ControlFlow::Break(ended),

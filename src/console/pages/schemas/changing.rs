@@ -34,10 +34,12 @@ pub(super) async fn preview_deletion(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
-    let (subject, version) = (named_subject(&visit)?, visit.number::<u32>("version", "Version")?);
+    let subject = named_subject(&visit)?;
+    let version = visit.number::<u32>("version", "Version")?;
     let number = version.map(|version| version.to_string());
     let path = Vec::from_iter(["subjects", subject].into_iter().chain(number.iter().flat_map(|it| ["versions", it])));
-    let (registry, request) = (visit.registry(), RegistryRequest { method: "DELETE", path: &path, query: "" });
+    let registry = visit.registry();
+    let request = RegistryRequest { method: "DELETE", path: &path, query: "" };
     registry.send::<Value>(&visit.caller, request, None).await?;
     let versions = RegistryRequest { method: "GET", path: &["subjects", subject, "versions"], query: "" };
     match version {

@@ -21,7 +21,8 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 pub(super) fn coloured(text: &str) -> Markup {
-    let (mut pieces, mut shown) = (Vec::new(), 0);
+    let mut pieces = Vec::new();
+    let mut shown = 0;
     for found in TOKEN.captures_iter(if text.len() <= COLOURED_BYTES_MAX { text } else { "" }) {
         let name = found.get(3).and(found.get(2)).or(found.get(4));
         let classes = [("muted", found.get(1)), ("json-name", name), ("json-literal", found.get(5))];

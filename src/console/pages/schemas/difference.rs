@@ -26,7 +26,8 @@ pub(super) enum LineChange {
 
 /// All lines of both texts. What has not been compared by the `deadline` is shown as replaced.
 pub(super) fn line_changes<'a>(old: &'a str, new: &'a str, deadline: Instant) -> Vec<(LineChange, &'a str)> {
-    let (old, new) = (Vec::from_iter(old.lines()), Vec::from_iter(new.lines()));
+    let old = Vec::from_iter(old.lines());
+    let new = Vec::from_iter(new.lines());
     let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline.into_std()));
     let changes = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new));
     let kind = |tag| match tag {
@@ -45,7 +46,8 @@ pub(super) fn changed_lines(changes: &[(LineChange, &str)]) -> Markup {
     };
     let mut near = (0..changes.len()).filter(is_near);
     let shown: Vec<usize> = near.by_ref().take(CHANGED_LINES_MAX).collect();
-    let (is_cut, end) = (near.next().is_some(), shown.last().map_or(0, |last| last + 1));
+    let is_cut = near.next().is_some();
+    let end = shown.last().map_or(0, |last| last + 1);
     let fold = |lines: usize| {
         let words = counted(lines, "unchanged line");
         html! { @if lines > 0 { span.muted { "  ⋯ " (words) "\n" } } }

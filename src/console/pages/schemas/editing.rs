@@ -64,14 +64,16 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
 
 impl EditedSubject {
     async fn of(visit: &Visit) -> Result<EditedSubject, PageFailure> {
-        let (registry, visit) = (visit.registry(), visit.clone());
+        let registry = visit.registry();
+        let visit = visit.clone();
         let schemas = registry.snapshot(&visit.caller).await?;
         let read = move || {
             if visit.query.get("name").is_none() {
                 return Ok(EditedSubject { name: visit.text("subject").to_owned(), latest: None, level: None });
             }
             let (schemas, name, _) = versions_of(&visit, schemas.as_ref())?;
-            let (latest, level) = (Some(version(schemas, name, None)?), compatibility(schemas, name));
+            let latest = Some(version(schemas, name, None)?);
+            let level = compatibility(schemas, name);
             Ok(EditedSubject { name: name.to_owned(), latest, level })
         };
         registry.work(move |_| read()).await
@@ -113,7 +115,8 @@ fn draft(visit: &Visit) -> Result<ShownVersion, PageFailure> {
         let why = format!("References, line {number}: expected NAME=SUBJECT@VERSION, such as shop.Address=address@2");
         reference(line.trim()).ok_or_else(|| PageFailure::invalid(why))
     });
-    let (references, schema_type) = (references.collect::<Result<_, _>>()?, visit.text("type").to_owned());
+    let references = references.collect::<Result<_, _>>()?;
+    let schema_type = visit.text("type").to_owned();
     Ok(ShownVersion { version: 0, id: 0, schema_type, references, schema, ts: 0 })
 }
 
@@ -140,8 +143,8 @@ async fn register(visit: &Visit, subject: &EditedSubject, draft: &ShownVersion) 
 
 async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) -> Result<Markup, PageFailure> {
     let path = ["compatibility", "subjects", &subject.name, "versions"];
-    let (registry, request) =
-        (visit.registry(), RegistryRequest { method: "POST", path: &path, query: "verbose=true" });
+    let registry = visit.registry();
+    let request = RegistryRequest { method: "POST", path: &path, query: "verbose=true" };
     let verdict: CompatibilityVerdict = registry.send(&visit.caller, request, Some(&body_of(&draft))).await?;
     let (tone, sentence) = match (verdict.is_compatible, &subject.latest, subject.level.as_deref()) {
         (false, ..) => (Tone::Warn, "The registry would reject this schema".to_owned()),
@@ -156,7 +159,8 @@ async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) ->
     let warnings = registry.work(move |_| checked.warnings_banner()).await;
     let verdict = html! { (banner(tone, &sentence, findings)) (warnings) };
     let Some(latest) = &subject.latest else { return Ok(verdict) };
-    let (old, deadline) = (latest.compared(), visit.state.env.now() + DIFFERENCE_TIMEOUT);
+    let old = latest.compared();
+    let deadline = visit.state.env.now() + DIFFERENCE_TIMEOUT;
     let compare = move || {
         let new = draft.compared();
         let changes = line_changes(&old, &new, deadline);
@@ -186,8 +190,8 @@ fn page(visit: &Visit, subject: &EditedSubject, preview: Markup) -> ConsolePage 
         let _ = writeln!(text, "{}={}@{}", to.name, to.subject, to.version);
         text
     });
-    let (text, schema_type) =
-        (latest.map(ShownVersion::formatted).unwrap_or_default(), latest.map_or(TYPES[0], |it| &it.schema_type));
+    let text = latest.map(ShownVersion::formatted).unwrap_or_default();
+    let schema_type = latest.map_or(TYPES[0], |it| &it.schema_type);
     let (action, back) = match latest {
         Some(_) => (edit_link(visit, &subject.name), subject_link(visit, &subject.name)),
         None => (visit.link(&["schemas", "edit"]), visit.link(&["schemas"])),

@@ -111,10 +111,12 @@ pub(super) async fn difference(visit: Visit) -> PageOutcome {
         let new = version(schemas, subject, visit.number("to", "To")?)?;
         let before = versions.iter().rev().copied().find(|other| *other < new.version).unwrap_or(new.version);
         let old = version(schemas, subject, Some(visit.number("from", "From")?.unwrap_or(before)))?;
-        let (old_text, new_text) = (old.compared(), new.compared());
+        let old_text = old.compared();
+        let new_text = new.compared();
         let changes = line_changes(&old_text, &new_text, visit.client().env().now() + DIFFERENCE_TIMEOUT);
         let count = |wanted| changes.iter().filter(|(change, _)| *change == wanted).count() as u64;
-        let (added, removed) = (count(LineChange::Added), count(LineChange::Removed));
+        let added = count(LineChange::Added);
+        let removed = count(LineChange::Removed);
         let choice = |name, label, chosen: i32| {
             let offered = versions.iter().rev().enumerate();
             let offered = offered.filter(|(place, it)| *place < VERSIONS_OFFERED_MAX || **it == chosen);

@@ -45,7 +45,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let (topics, loads, tier) =
         join3(client.describe_topics(None, false), client.topic_loads(), client.tier_overview(None)).await;
     let tier = tier.unwrap_or_default();
-    let (topics, with_internal) = (topics?, visit.flag("internal"));
+    let topics = topics?;
+    let with_internal = visit.flag("internal");
     let rows = topics.iter().filter(|topic| with_internal || !topic.looks_internal()).map(|topic| {
         let load = loads.as_ref().ok().and_then(|loads| complete_load(loads, topic));
         TopicListRow { topic, health: topic.health(), load, tier: tier.topics.get(&topic.name) }

@@ -55,10 +55,8 @@ fn summary(topic: &TopicDescription) -> String {
 }
 
 fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
-    let (link, offers) = (
-        |page| visit.link(&["topics", &topic.name, page]),
-        |operation| !topic.is_internal && may(visit, operation, &topic.name),
-    );
+    let link = |page| visit.link(&["topics", &topic.name, page]);
+    let offers = |operation| !topic.is_internal && may(visit, operation, &topic.name);
     html! {
         @if offers(Operation::Alter) { a.button href=(link("add-partitions")) { "Add partitions" } }
         @if offers(Operation::Delete) {

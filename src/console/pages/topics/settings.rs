@@ -51,7 +51,8 @@ pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
-    let (id, brokers) = (&visit.parameters[0], visit.client().describe_cluster().await?.brokers);
+    let id = &visit.parameters[0];
+    let brokers = visit.client().describe_cluster().await?.brokers;
     let broker = brokers.iter().find(|broker| id.parse().map(BrokerId) == Ok(broker.id));
     let broker =
         broker.ok_or_else(|| PageFailure::not_found(format!("Broker {id} does not exist or is not running")))?;
@@ -74,7 +75,9 @@ pub(super) async fn one(visit: Visit) -> PageOutcome {
 
 pub(super) async fn change(visit: Visit) -> PageOutcome {
     let (topic, config) = named_setting(&visit).await?;
-    let (of, key, client) = (ConfigResource::Topic(topic.name.clone()), &config.effective.name, visit.client());
+    let of = ConfigResource::Topic(topic.name.clone());
+    let key = &config.effective.name;
+    let client = visit.client();
     let value = match visit.exact("value") {
         _ if visit.flag("reset") => None,
         Some(text) => Some(setting_value(key, text.trim())),
@@ -115,7 +118,8 @@ async fn described(visit: &Visit, of: &ConfigResource) -> Result<Vec<ConfigDescr
 
 /// The topic and the setting that the path names.
 async fn named_setting(visit: &Visit) -> Result<(TopicDescription, ConfigDescription), PageFailure> {
-    let (topic, key) = (named_topic(visit).await?, &visit.parameters[1]);
+    let topic = named_topic(visit).await?;
+    let key = &visit.parameters[1];
     let configs = described(visit, &ConfigResource::Topic(topic.name.clone())).await?;
     let config = configs.into_iter().find(|config| config.effective.name == *key);
     Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?))
@@ -140,9 +144,10 @@ fn listing(configs: &[ConfigDescription], row_of: RowOfSetting) -> Listing<'_, C
 }
 
 fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
-    let (key, row) = (&config.effective.name, topic_row(&config.effective.name));
-    let (current, caveat) =
-        (config.effective.value.as_deref().unwrap_or_default(), row.map(caveat).unwrap_or_default());
+    let key = &config.effective.name;
+    let row = topic_row(&config.effective.name);
+    let current = config.effective.value.as_deref().unwrap_or_default();
+    let caveat = row.map(caveat).unwrap_or_default();
     let meaning = config.effective.meaning().map(|meaning| format!("Current value: {meaning}. ")).unwrap_or_default();
     let hint = match key.rsplit('.').next() {
         Some("ms") => {
@@ -182,7 +187,8 @@ fn preview(
     new: &str,
     warnings: &[ChangeWarning],
 ) -> ConsolePage {
-    let (settings, current) = (visit.link(&["topics", topic, "settings"]), &config.effective);
+    let settings = visit.link(&["topics", topic, "settings"]);
+    let current = &config.effective;
     let shown = |setting: &ConfigValue| {
         let text = name(setting.value.as_deref().unwrap_or_default());
         match setting.meaning() {

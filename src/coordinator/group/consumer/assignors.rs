@@ -54,7 +54,8 @@ fn range(members: &[AssignorMember], topics: &TopicSizes) -> Vec<PartitionSet> {
         let subscribers: Vec<usize> =
             order.iter().copied().filter(|index| members[*index].topics.contains(topic)).collect();
         let count = PartitionIndex::try_from(subscribers.len()).unwrap_or(PartitionIndex::MAX).max(1);
-        let (each, more) = (size / count, size % count);
+        let each = size / count;
+        let more = size % count;
         let mut next = 0;
         for (place, index) in (0..).zip(subscribers) {
             let end = next + each + PartitionIndex::from(place < more);
@@ -79,7 +80,8 @@ pub fn uniform(members: &[AssignorMember], topics: &TopicSizes) -> Vec<Partition
 fn uniform_alike(members: &[AssignorMember], topics: &TopicSizes) -> Vec<PartitionSet> {
     let mut free: PartitionSet =
         topics.iter().flat_map(|(topic, size)| (0..*size).map(|partition| at(*topic, partition))).collect();
-    let (each, mut more) = (free.len() / members.len(), free.len() % members.len());
+    let each = free.len() / members.len();
+    let mut more = free.len() % members.len();
     let mut targets = Vec::with_capacity(members.len());
     let mut rooms = Vec::new();
     for (index, member) in members.iter().enumerate() {

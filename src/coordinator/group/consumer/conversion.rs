@@ -84,7 +84,8 @@ impl<'a> ConsumerUpdate<'a> {
         self.write(GroupRecord::ConsumerTargetEpoch(self.id.clone(), Some(target)));
         for (member_id, _, owned) in &members {
             let assigned: AssignedPartitions = owned.iter().map(|partition| (*partition, epoch)).collect();
-            let (state, revoking) = (MemberState::Stable, AssignedPartitions::new());
+            let state = MemberState::Stable;
+            let revoking = AssignedPartitions::new();
             self.set_progress(member_id, &MemberProgress { epoch, previous_epoch: epoch, state, assigned, revoking });
             self.start_session(member_id);
         }
@@ -98,7 +99,8 @@ impl<'a> ConsumerUpdate<'a> {
                 self.answers.push((parked, Err(ErrorCode::RebalanceInProgress)));
             }
         }
-        let (join, sync) = (GroupTimer::Join(self.id.clone()), GroupTimer::PendingSync(self.id.clone()));
+        let join = GroupTimer::Join(self.id.clone());
+        let sync = GroupTimer::PendingSync(self.id.clone());
         self.timers.extend([join, sync].map(TimerChange::Cancel));
         let pending = classic.pending.iter().map(|member| GroupTimer::PendingMember(self.id.clone(), member.clone()));
         self.timers.extend(pending.map(TimerChange::Cancel));

@@ -110,7 +110,8 @@ impl ConsumerUpdate<'_> {
         if request.epoch < 0 {
             return self.leave(request);
         }
-        let (member_id, instance) = (&request.member_id, request.instance_id.as_ref());
+        let member_id = &request.member_id;
+        let instance = request.instance_id.as_ref();
         self.check_size(member_id, instance, self.context.config.broker().group_consumer_max_size)?;
         if request.joins() {
             self.take_over(member_id, instance, |before| {

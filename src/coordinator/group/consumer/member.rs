@@ -62,7 +62,8 @@ pub struct MemberProgress {
 impl MemberProgress {
     /// A member that has just joined.
     pub fn joining() -> MemberProgress {
-        let (assigned, revoking) = (AssignedPartitions::new(), AssignedPartitions::new());
+        let assigned = AssignedPartitions::new();
+        let revoking = AssignedPartitions::new();
         MemberProgress { epoch: 0, previous_epoch: -1, state: MemberState::Stable, assigned, revoking }
     }
 
@@ -205,12 +206,15 @@ mod tests {
     }
 
     fn member(epoch: i32, state: MemberState, has: &[i32], revoking: &[i32]) -> MemberProgress {
-        let (assigned, revoking) = (assigned(has, 1), assigned(revoking, 1));
+        let revoking = assigned(revoking, 1);
+        let assigned = assigned(has, 1);
         MemberProgress { epoch, previous_epoch: epoch - 1, state, assigned, revoking }
     }
 
     fn step(now: &MemberProgress, target: &[i32], owned: Option<&[i32]>, taken: &[i32]) -> Option<MemberProgress> {
-        let (target, owned, taken) = (set(target), owned.map(set), set(taken));
+        let target = set(target);
+        let owned = owned.map(set);
+        let taken = set(taken);
         let is_taken = |partition: &TopicIdPartition| taken.contains(partition);
         NextStep { epoch: 5, target: &target, owned: owned.as_ref(), is_taken: &is_taken, is_subscribed: None }.of(now)
     }
@@ -244,7 +248,8 @@ mod tests {
     #[test]
     fn topics_are_given_back_with_their_subscription() {
         let stable = member(5, MemberState::Stable, &[0], &[]);
-        let (target, none) = (set(&[0]), PartitionSet::new());
+        let target = set(&[0]);
+        let none = PartitionSet::new();
         let is_taken = |_: &TopicIdPartition| false;
         let is_subscribed = |_: &TopicIdPartition| false;
         let step = |owned| {

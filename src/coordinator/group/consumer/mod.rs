@@ -123,7 +123,8 @@ impl ConsumerGroup {
             return Ok(None);
         }
         let member = self.member(&request.member_id)?;
-        let (is_classic, progress) = (member.classic().is_some(), &member.progress);
+        let is_classic = member.classic().is_some();
+        let progress = &member.progress;
         if !is_classic && request.transaction.is_none() && !request.knows_group_id_not_found {
             return Err(ErrorCode::UnsupportedVersion);
         }
@@ -167,7 +168,8 @@ impl GroupKind for ConsumerKind {
     fn replay(group: &mut ConsumerGroup, record: &GroupRecord) {
         match record {
             GroupRecord::ConsumerGroup(_, Some(ConsumerGroupValue { epoch, metadata_hash })) => {
-                (group.epoch, group.metadata_hash) = (*epoch, *metadata_hash);
+                group.epoch = *epoch;
+                group.metadata_hash = *metadata_hash;
             }
             GroupRecord::ConsumerTargetEpoch(_, value) => group.put_target_epoch(value.as_ref()),
             GroupRecord::ConsumerMember(key, value) => group.replay_member(&key.member_id, value.as_ref()),

@@ -149,10 +149,12 @@ pub fn show_alive(alive: &MemberAlive) -> String {
 
 /// A group as tools see it.
 pub fn show_described(group: &ConsumerGroupDescription) -> String {
-    let (state, assignor) = (group.state.name(), &group.assignor);
+    let state = group.state.name();
+    let assignor = &group.assignor;
     let mut text = format!("described {state} {assignor} epochs={}/{}", group.epoch, group.assignment_epoch);
     for member in &group.members {
-        let (id, epoch) = (&member.member_id, member.epoch);
+        let id = &member.member_id;
+        let epoch = member.epoch;
         let _ =
             write!(text, " | {id} {epoch}{} →{}", show_partitions(&member.assigned), show_partitions(&member.target));
     }

@@ -37,7 +37,8 @@ impl ConsumerUpdate<'_> {
     /// Looks up the topics of the group's regular expressions, if that is due. `access` is that of the member whose
     /// heartbeat this is.
     pub(super) fn resolve_regexes(&mut self, access: &TopicAccess) -> Result<(), ApiError> {
-        let (now, image) = (self.context.now, self.context.image);
+        let now = self.context.now;
+        let image = self.context.image;
         let key = |regex: &Arc<str>| RegexKey { group: self.id.clone(), regex: regex.clone() };
         let mut records = Vec::new();
         let soft = &self.group.own.soft;
@@ -63,7 +64,8 @@ impl ConsumerUpdate<'_> {
             }
         }
         if is_due && !self.group.own.regex_users.is_empty() {
-            (self.group.own.soft.scanned_at, self.group.own.soft.scanned_ms) = (image.index.next_offset, now);
+            self.group.own.soft.scanned_at = image.index.next_offset;
+            self.group.own.soft.scanned_ms = now;
             self.has_changed = true;
         }
         records.into_iter().for_each(|record| self.write(record));

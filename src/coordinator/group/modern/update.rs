@@ -95,7 +95,8 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
 
     /// The error of a member that names `epoch` and has `known`. `more` continues the first sentence.
     pub(in crate::group) fn fenced(epoch: i32, known: i32, more: &str) -> ApiError {
-        let (group_type, differs) = (K::TYPE.name(), if epoch > known { "greater" } else { "smaller" });
+        let group_type = K::TYPE.name();
+        let differs = if epoch > known { "greater" } else { "smaller" };
         let message = format!(
             "The {group_type} group member has a {differs} member epoch ({epoch}) than the one known by the group \
              coordinator ({known}){more}. The member must abandon all its partitions and rejoin."
@@ -144,7 +145,9 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
             );
             return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, message));
         };
-        let (facts, target, owner) = ((*before.facts).clone(), self.group.target(owner), owner.clone());
+        let facts = (*before.facts).clone();
+        let target = self.group.target(owner);
+        let owner = owner.clone();
         if K::epoch_of(&before.progress) != LEAVING_STATIC {
             self.note(RebalanceCause::StaticReplaced, &owner, None);
         }

@@ -71,8 +71,10 @@ impl ShareUpdate<'_> {
             self.known_member(member_id)?;
             self.note(RebalanceCause::Left, member_id, None);
             self.fence_member(member_id);
-            let (member_id, epoch) = (member_id.clone(), request.epoch);
-            let (assignment, initialization) = (None, None);
+            let member_id = member_id.clone();
+            let epoch = request.epoch;
+            let assignment = None;
+            let initialization = None;
             return Ok(ShareMemberAlive { member_id, epoch, heartbeat_interval_ms: 0, assignment, initialization });
         }
         match request.epoch {
@@ -115,7 +117,8 @@ impl ShareUpdate<'_> {
 
     /// Finds subscribed partitions that the share coordinator keeps no state of, and was not asked for lately.
     fn initialize_missing(&mut self) -> Option<ShareInitialization> {
-        let (now, image) = (self.context.now, self.context.image);
+        let now = self.context.now;
+        let image = self.context.image;
         let shared = self.group.own.shared.clone();
         let known_topics: BTreeSet<TopicId> = shared.initialized.iter().map(|partition| partition.topic).collect();
         let mut missing = BTreeMap::new();
@@ -212,7 +215,8 @@ impl ShareUpdate<'_> {
         if !self.is_assignment_due(self.settings.share_assignment_interval_ms) {
             return;
         }
-        let (group, image) = (&self.group, self.context.image);
+        let group = &self.group;
+        let image = self.context.image;
         let input = |(member_id, member): (&MemberId, &ShareMember)| {
             let topics = member.facts.topics.iter().filter_map(|name| image.topics.by_name(name));
             ShareAssignorMember {
@@ -239,7 +243,8 @@ impl ShareUpdate<'_> {
         let assigned: PartitionSet = target.iter().copied().filter(|at| topics.contains(&at.topic)).collect();
         let has_moved = assigned != member.progress.assigned;
         if has_moved || member.progress.epoch != group.assignment_epoch {
-            let (epoch, previous_epoch) = (group.assignment_epoch, member.progress.epoch);
+            let epoch = group.assignment_epoch;
+            let previous_epoch = member.progress.epoch;
             self.set_progress(member_id, &ShareProgress { epoch, previous_epoch, assigned });
         }
         has_moved

@@ -144,7 +144,8 @@ impl GroupKind for ShareKind {
     fn replay(group: &mut ShareGroup, record: &GroupRecord) {
         match record {
             GroupRecord::ShareGroup(_, Some(ShareGroupValue { epoch, metadata_hash })) => {
-                (group.epoch, group.metadata_hash) = (*epoch, *metadata_hash);
+                group.epoch = *epoch;
+                group.metadata_hash = *metadata_hash;
             }
             GroupRecord::ShareTargetEpoch(_, value) => group.put_target_epoch(value.as_ref()),
             GroupRecord::ShareMember(key, value) => group.put_facts(&key.member_id, value.as_ref()),

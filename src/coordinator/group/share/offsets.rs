@@ -94,7 +94,8 @@ impl ShareUpdate<'_> {
         // A higher epoch than that of the state before: the leaders of the partitions drop what they know.
         self.raise_epoch(true);
         self.begin_sharing(&request.offsets, names);
-        let (group, state_epoch) = (self.id.clone(), self.group.epoch);
+        let group = self.id.clone();
+        let state_epoch = self.group.epoch;
         Ok(ShareInitialization { group, state_epoch, partitions: request.offsets.clone() })
     }
 

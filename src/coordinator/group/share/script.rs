@@ -25,7 +25,8 @@ pub fn request(words: &ScriptLine<'_>) -> Option<GroupRequest> {
     let group = || words.at(0).into();
     let partitions = || partition_ids(words.plain.get(1).copied().unwrap_or_default());
     let changed = |initialized, failed| {
-        let (group, deleted) = (group(), BTreeSet::new());
+        let group = group();
+        let deleted = BTreeSet::new();
         GroupRequest::SharedPartitionsChanged(SharedPartitionsChanged { group, initialized, failed, deleted })
     };
     Some(match words.verb {
@@ -74,7 +75,8 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
         }
         GroupRecord::SharedPartitions(_, Some(value)) => {
             let shared = super::SharedPartitions::from_value(value);
-            let (begun, kept) = (by_topic(&shared.initializing), by_topic(&shared.initialized));
+            let begun = by_topic(&shared.initializing);
+            let kept = by_topic(&shared.initialized);
             let mut text = format!("record {group} begins{} keeps{}", show_partitions(&begun), show_partitions(&kept));
             for topic in &value.deleting {
                 let _ = write!(text, " deletes {}", topic.topic);

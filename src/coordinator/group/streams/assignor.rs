@@ -100,7 +100,8 @@ impl StickyAssignment<'_> {
             let members = &self.processes[&self.members[member].process];
             (members.iter().map(|member| self.count(*member)).sum::<usize>(), members.len())
         };
-        let ((tasks, members), (other_tasks, other_members)) = (load(one), load(other));
+        let (tasks, members) = load(one);
+        let (other_tasks, other_members) = load(other);
         tasks * other_members < other_tasks * members
     }
 

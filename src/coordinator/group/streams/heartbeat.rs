@@ -76,14 +76,16 @@ impl StreamsUpdate<'_> {
         let has_moved = self.reconcile(member_id, request.owned.as_ref());
         self.start_session(member_id);
         if request.shuts_down {
-            (self.group.own.soft.shutdown_by, self.has_changed) = (Some(member_id.clone()), true);
+            self.group.own.soft.shutdown_by = Some(member_id.clone());
+            self.has_changed = true;
         }
         if let Some(offsets) = &request.offsets {
             self.group.own.soft.offsets.insert(member_id.clone(), Arc::new(offsets.clone()));
             self.has_changed = true;
         }
         let member = self.group.member(member_id)?;
-        let (epoch, is_told) = (member.progress.epoch, request.epoch == 0 || has_moved);
+        let epoch = member.progress.epoch;
+        let is_told = request.epoch == 0 || has_moved;
         let endpoint_epoch = self.group.own.soft.endpoint_epoch;
         Ok(StreamsMemberAlive {
             member_id: member_id.clone(),
@@ -152,7 +154,8 @@ impl StreamsUpdate<'_> {
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         };
         let fitted = Arc::new(fit(&topology, self.context.image)?);
-        (self.group.own.soft.fitted_at, self.group.own.soft.fitted) = (at, Some(fitted.clone()));
+        self.group.own.soft.fitted_at = at;
+        self.group.own.soft.fitted = Some(fitted.clone());
         self.has_changed = true;
         Ok(fitted)
     }
@@ -204,7 +207,8 @@ impl StreamsUpdate<'_> {
 
     /// True if the group has a new epoch, and its targets have to wait.
     fn is_waiting(&self) -> bool {
-        let (group, interval_ms) = (&self.group, self.settings.streams_assignment_interval_ms);
+        let group = &self.group;
+        let interval_ms = self.settings.streams_assignment_interval_ms;
         group.epoch > group.assignment_epoch && (group.own.soft.is_delayed || !self.is_assignment_due(interval_ms))
     }
 
@@ -239,7 +243,8 @@ impl StreamsUpdate<'_> {
             process.any(|other| other.progress.assigned.all().chain(other.progress.revoking.all()).any(|at| at == task))
         };
         let epoch = self.group.assignment_epoch;
-        let (is_active_elsewhere, is_in_process) = (&is_active_elsewhere, &is_in_process);
+        let is_active_elsewhere = &is_active_elsewhere;
+        let is_in_process = &is_in_process;
         let step = TaskStep { epoch, target: &target, owned, is_active_elsewhere, is_in_process };
         let Some(progress) = step.of(&member.progress) else { return false };
         self.advance(member_id, &progress);
@@ -250,8 +255,8 @@ impl StreamsUpdate<'_> {
 
     fn statuses(&self, member: &StreamsMember, fitted: &FittedTopology) -> Vec<StatusDetail> {
         let mut statuses = Vec::new();
-        let (own, known) =
-            (member.facts.topology_epoch, self.group.own.topology.as_ref().map_or(0, |known| known.epoch));
+        let own = member.facts.topology_epoch;
+        let known = self.group.own.topology.as_ref().map_or(0, |known| known.epoch);
         if own < known {
             let detail = format!("The member's topology epoch {own} is behind the group's topology epoch {known}.");
             statuses.push((StreamsStatus::StaleTopology, detail));

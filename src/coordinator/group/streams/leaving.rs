@@ -85,7 +85,8 @@ impl StreamsUpdate<'_> {
         if request.epoch < 0 {
             return self.leave(request);
         }
-        let (member_id, instance) = (&request.member_id, request.instance_id.as_ref());
+        let member_id = &request.member_id;
+        let instance = request.instance_id.as_ref();
         self.check_size(member_id, instance, self.context.config.broker().group_streams_max_size)?;
         if request.epoch == 0 {
             self.take_over(member_id, instance, |before| {
@@ -116,7 +117,8 @@ impl StreamsUpdate<'_> {
         self.check_instance(&member_id, request.instance_id.as_ref())?;
         let member = self.known_member(&member_id)?.clone();
         if request.shuts_down {
-            (self.group.own.soft.shutdown_by, self.has_changed) = (Some(member_id.clone()), true);
+            self.group.own.soft.shutdown_by = Some(member_id.clone());
+            self.has_changed = true;
         }
         if request.epoch == LEAVING {
             self.note(RebalanceCause::Left, &member_id, None);
@@ -157,7 +159,8 @@ impl StreamsUpdate<'_> {
         let fitted = self.fit_topology().unwrap_or_else(|_| Arc::new(FittedTopology::default()));
         self.raise_epoch(true, &fitted);
         if self.group.members.is_empty() {
-            (self.group.own.soft.shutdown_by, self.group.own.soft.is_delayed) = (None, false);
+            self.group.own.soft.shutdown_by = None;
+            self.group.own.soft.is_delayed = false;
             self.timers.push(TimerChange::Cancel(GroupTimer::InitialDelay(self.id.clone())));
         }
         self.reset_interval_if_empty();
@@ -166,7 +169,8 @@ impl StreamsUpdate<'_> {
     /// A session, the time to give tasks back, or the initial delay has ended.
     pub(super) fn expire(&mut self, timer: &GroupTimer) {
         if let GroupTimer::InitialDelay(_) = timer {
-            (self.group.own.soft.is_delayed, self.has_changed) = (false, true);
+            self.group.own.soft.is_delayed = false;
+            self.has_changed = true;
             if let Ok(fitted) = self.fit_topology() {
                 self.assign(&fitted);
             }

@@ -132,7 +132,8 @@ impl TaskStep<'_> {
     }
 
     fn towards_target(&self, now: &StreamsProgress) -> StreamsProgress {
-        let (target, has) = (self.target, &now.assigned);
+        let target = self.target;
+        let has = &now.assigned;
         // A copy that the target has in any role stays a copy for now.
         let is_wanted = |task: &&TaskId| target.all().any(|wanted| wanted == *task);
         let copies = |copies: &TaskSet| copies.iter().filter(is_wanted).cloned().collect::<TaskSet>();
@@ -215,8 +216,10 @@ mod tests {
 
     fn step(now: &StreamsProgress, target: &Tasks, owned: Option<&Tasks>, active: &[i32]) -> Option<StreamsProgress> {
         let active = set(active);
-        let (is_active_elsewhere, is_in_process) = (|task: &TaskId| active.contains(task), |_: &TaskId| false);
-        let (is_active_elsewhere, is_in_process) = (&is_active_elsewhere, &is_in_process);
+        let is_active_elsewhere = |task: &TaskId| active.contains(task);
+        let is_in_process = |_: &TaskId| false;
+        let is_active_elsewhere = &is_active_elsewhere;
+        let is_in_process = &is_in_process;
         TaskStep { epoch: 5, target, owned, is_active_elsewhere, is_in_process }.of(now)
     }
 

@@ -148,7 +148,8 @@ impl GroupKind for StreamsKind {
     fn replay(group: &mut StreamsGroup, record: &GroupRecord) {
         match record {
             GroupRecord::StreamsGroup(_, Some(value)) => {
-                (group.epoch, group.metadata_hash) = (value.epoch, value.metadata_hash);
+                group.epoch = value.epoch;
+                group.metadata_hash = value.metadata_hash;
                 group.own.validated_topology_epoch = value.validated_topology_epoch;
                 group.own.assignment_configs.clone_from(&value.assignment_configs);
             }

@@ -112,7 +112,8 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
         }
         GroupRecord::StreamsAssignment(key, Some(value)) => {
             let progress = super::StreamsProgress::from_value(value);
-            let (epoch, state) = (progress.epoch, format!("{:?}", progress.state).to_lowercase());
+            let epoch = progress.epoch;
+            let state = format!("{:?}", progress.state).to_lowercase();
             let mut text =
                 format!("record {group}/{} epoch={epoch} {state}{}", key.member_id, show(&progress.assigned));
             if !progress.revoking.is_empty() {
@@ -149,7 +150,8 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
             let mut text =
                 format!("described {} epochs={}/{}", group.state.name(), group.epoch, group.assignment_epoch);
             for member in &group.members {
-                let (id, epoch) = (&member.member_id, member.epoch);
+                let id = &member.member_id;
+                let epoch = member.epoch;
                 let _ = write!(text, " | {id} {epoch}{} →{}", show(&member.assigned), show(&member.target));
             }
             text

@@ -65,7 +65,8 @@ pub fn lists(tasks: &TaskSet) -> Vec<SubtopologyTasks> {
         match found.last_mut() {
             Some(last) if last.subtopology == *subtopology => last.partitions.push(*partition),
             _ => {
-                let (subtopology, partitions) = (subtopology.clone(), vec![*partition]);
+                let subtopology = subtopology.clone();
+                let partitions = vec![*partition];
                 found.push(SubtopologyTasks { subtopology, partitions, assignment_epochs: Vec::new() });
             }
         }

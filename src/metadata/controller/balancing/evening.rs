@@ -74,7 +74,8 @@ impl Evening<'_> {
 
     fn list_holdings(&mut self) {
         let ClusterLayout { hosts, topics, rows, .. } = &*self.layout;
-        (self.held, self.cursors) = (vec![Vec::new(); hosts.len()], vec![0; hosts.len() * hosts.len()]);
+        self.held = vec![Vec::new(); hosts.len()];
+        self.cursors = vec![0; hosts.len() * hosts.len()];
         for place in self.topic.map_or(0..rows.len(), |topic| topics[topic].1.clone()) {
             for host in &rows[place].now {
                 if self.holds(&rows[place], *host) {
@@ -148,7 +149,8 @@ impl Evening<'_> {
     /// The shortest chain, its last link first; or the brokers that no chain reaches.
     fn search(&self, start: usize, lower: &[usize]) -> Result<Vec<ChainLink>, Vec<usize>> {
         let mut unreached: Vec<usize> = self.unsettled.iter().copied().filter(|host| *host != start).collect();
-        let (mut reached_by, mut queue) = (vec![None; self.held.len()], VecDeque::from([start]));
+        let mut reached_by = vec![None; self.held.len()];
+        let mut queue = VecDeque::from([start]);
         while let Some(from) = queue.pop_front() {
             for row in self.held[from].iter().copied().filter(|row| self.holds(&self.layout.rows[*row], from)) {
                 while let Some(at) = unreached.iter().position(|to| self.fits(&self.layout.rows[row], from, *to)) {

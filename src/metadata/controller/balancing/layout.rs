@@ -97,7 +97,8 @@ impl ClusterLayout {
         let hosts = hosts(image, goals, usage);
         let tally =
             || HoldingTally { by_topic: vec![0; image.topics.len() * hosts.len()], totals: vec![0; hosts.len()] };
-        let (tallies, rows) = ([tally(), tally()], Vec::with_capacity(image.topics.partition_count()));
+        let tallies = [tally(), tally()];
+        let rows = Vec::with_capacity(image.topics.partition_count());
         let mut layout = ClusterLayout { hosts, topics: Vec::new(), rows, tallies };
         for topic in image.topics.iter() {
             layout.add_topic(image, topic, usage);
@@ -193,7 +194,8 @@ impl ClusterLayout {
     }
 
     fn add_topic(&mut self, image: &ClusterImage, topic: &Arc<Topic>, usage: &ClusterUsage) {
-        let (place, first) = (self.topics.len(), self.rows.len());
+        let place = self.topics.len();
+        let first = self.rows.len();
         self.topics.push((topic.clone(), first..first + topic.partitions.len()));
         for (index, partition) in (0..).zip(&topic.partitions) {
             let bytes = usage.partition_bytes(topic.id, index, partition);
@@ -211,7 +213,8 @@ impl ClusterLayout {
             let frozen = partition.leader.map_or(Some(Immobility::Offline), |_| frozen);
             let target = without(&partition.replicas, &partition.removing);
             let before: Vec<usize> = target.into_iter().filter_map(|id| self.place_of(id)).collect();
-            let (now, had) = (before.clone(), Vec::new());
+            let now = before.clone();
+            let had = Vec::new();
             let required = ReplicaRequirements::of_moves(image, topic, &partition.replicas).0;
             self.rows.push(PartitionRow {
                 topic: place,

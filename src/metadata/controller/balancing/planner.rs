@@ -112,7 +112,8 @@ impl ReplicaPlanner {
         }
         let leaving = (0..counts.len()).filter(|host| self.is_leaving(*host) && counts[*host] > 0);
         let counted: Vec<u32> = self.open.iter().copied().chain(leaving).map(|host| counts[host]).collect();
-        let (least, most) = (counted.iter().min(), counted.iter().max());
+        let least = counted.iter().min();
+        let most = counted.iter().max();
         counted.len() > self.open.len() && least.zip(most).is_some_and(|(least, most)| most - least <= 1)
     }
 
@@ -174,7 +175,8 @@ impl ReplicaPlanner {
     /// `racks` has one open broker of each.
     fn spread_over_racks(&mut self, place: usize, racks: &[usize]) {
         loop {
-            let (layout, row) = (&self.layout, &self.layout.rows[place]);
+            let layout = &self.layout;
+            let row = &self.layout.rows[place];
             let gain = |(from, to): (usize, usize)| {
                 layout.in_rack(row, from, Some(from)).saturating_sub(layout.in_rack(row, to, Some(from)))
             };
@@ -197,7 +199,8 @@ impl ReplicaPlanner {
         }
         let rows = &self.layout.rows;
         let left = rows.iter().filter(|row| row.before.contains(&from) && !row.now.contains(&from));
-        let (margin, mut room) = (host.margin, host.room + host.outgoing);
+        let margin = host.margin;
+        let mut room = host.room + host.outgoing;
         room += left.map(|row| i128::from(row.bytes)).sum::<i128>();
         let mut held: Vec<usize> = (0..rows.len()).filter(|row| rows[*row].now.contains(&from)).collect();
         held.retain(|row| rows[*row].bytes > 0);
@@ -273,7 +276,8 @@ impl ReplicaPlanner {
     /// other replicas, then the other leaderships. The brokers that get copies take turns.
     fn finish(mut self) -> MovePlan {
         let ClusterLayout { hosts, topics, rows, .. } = &self.layout;
-        let (mut turns, mut moves) = (vec![[0_usize; 2]; hosts.len()], Vec::new());
+        let mut turns = vec![[0_usize; 2]; hosts.len()];
+        let mut moves = Vec::new();
         for row in rows {
             let arrival = row.arrivals().next();
             // The order of the followers means nothing.
@@ -289,7 +293,9 @@ impl ReplicaPlanner {
                 None => (3 * can_wait, 0),
             };
             let [from, to] = [&row.before, &row.now].map(|list| list.iter().map(|host| hosts[*host].id).collect());
-            let (topic, index, bytes) = (topics[row.topic].0.id, row.index, row.bytes);
+            let topic = topics[row.topic].0.id;
+            let index = row.index;
+            let bytes = row.bytes;
             moves.push((request, PlannedMove { topic, index, from, to, bytes }));
         }
         moves.sort_by_key(|(request, _)| *request);

@@ -34,7 +34,8 @@ pub struct Presences {
 impl Presences {
     /// Follows an image. True if a broker has caught up with it.
     pub fn observe(&mut self, image: &ClusterImage, now: Instant) -> bool {
-        let (mut brokers, mut has_returned) = (BTreeMap::new(), false);
+        let mut brokers = BTreeMap::new();
+        let mut has_returned = false;
         for broker in image.brokers.iter() {
             let presence = match (self.brokers.get(&broker.id), image.brokers.is_active(broker.id)) {
                 (Some((_, down @ BrokerPresence::Down { .. })), false) => *down,
@@ -51,16 +52,19 @@ impl Presences {
         }
         self.returning.retain(|id| image.brokers.is_active(*id));
         if !self.returning.is_empty() {
-            let (behind, waiting) = (behind(image, true), behind(image, false));
+            let waiting = behind(image, false);
+            let behind = behind(image, true);
             for (id, (_, presence)) in brokers.iter_mut().filter(|(id, _)| !behind.contains(id)) {
                 if matches!(presence, BrokerPresence::CatchingUp { .. }) {
-                    (*presence, has_returned) = (BrokerPresence::InSync, true);
+                    *presence = BrokerPresence::InSync;
+                    has_returned = true;
                 }
                 has_returned |= !waiting.contains(id) && self.returning.remove(id);
             }
         }
         if brokers != self.brokers {
-            (self.brokers, self.changed) = (brokers, Some(now));
+            self.brokers = brokers;
+            self.changed = Some(now);
         }
         has_returned
     }

@@ -21,7 +21,8 @@ pub fn report(
     absent: &BTreeSet<BrokerId>,
     moves_named: usize,
 ) -> BalancingReport {
-    let (plan, under_way) = (plan(image, goals, usage), under_way(image, usage));
+    let plan = plan(image, goals, usage);
+    let under_way = under_way(image, usage);
     let all = || plan.moves.iter().chain(under_way.iter().map(|(begun, _)| begun));
     let bytes = all().fold(0_u64, |sum, it| sum.saturating_add(it.bytes.saturating_mul(it.copies() as u64)));
     let pinned = PartitionNote::Pinned.all(image).filter(|_| goals.remembers).map(|(topic, _, _)| topic);
@@ -62,7 +63,9 @@ fn under_way(image: &ClusterImage, usage: &ClusterUsage) -> Vec<(PlannedMove, u6
 
 fn told(image: &ClusterImage, planned: &PlannedMove, copied_bytes: u64) -> PartitionMove {
     let [from, to] = [&planned.from, &planned.to].map(|ids| ids.iter().map(|id| id.0).collect());
-    let (topic, partition, bytes) = (topic_name(image, planned.topic), planned.index, planned.bytes);
+    let topic = topic_name(image, planned.topic);
+    let partition = planned.index;
+    let bytes = planned.bytes;
     PartitionMove { topic, partition, from, to, bytes, copied_bytes }
 }
 
@@ -81,7 +84,8 @@ fn brokers(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage, plan: &Mov
     }
     let draining = draining(image);
     let broker = |(id, (planned_replicas, planned_leaders)): (&BrokerId, &(usize, usize))| {
-        let (registered, usage) = (image.brokers.by_id(*id), usage.of(*id));
+        let registered = image.brokers.by_id(*id);
+        let usage = usage.of(*id);
         let (replicas, leaders) = held.get(id).copied().unwrap_or_default();
         let percent = |(used, all): (u64, u64)| (u128::from(used) * 100).checked_div(all.into()).unwrap_or(100) as u8;
         BrokerBalance {

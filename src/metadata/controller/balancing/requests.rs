@@ -134,7 +134,8 @@ pub fn on_settings(
 
 /// Notes that a user has reassigned a partition, or has cancelled its reassignment.
 pub fn on_reassignment(round: &mut Round, topic: TopicId, index: PartitionIndex, is_cancel: bool) {
-    let (image, mut records) = (round.image(), Vec::new());
+    let image = round.image();
+    let mut records = Vec::new();
     let was_own = notes::is_own_move(image, topic, index);
     if was_own {
         records.push(notes::own_move_record(topic, index, None));

@@ -61,7 +61,10 @@ impl BalancerState {
         inquiry: BalancingInquiry,
     ) -> Option<BalancingReport> {
         let _turn = self.answering.lock().await;
-        let (policy, image, now, mut seen) = (self.policy.get()?(), image(), env.now(), self.seen.lock().clone());
+        let policy = self.policy.get()?();
+        let image = image();
+        let now = env.now();
+        let mut seen = self.seen.lock().clone();
         let planned = env.blocking(move || {
             seen.presences.observe(&image, now);
             let mut goals = Goals::of(&image, &policy, seen.presences.gone(&image, policy.gone_after, now));

@@ -101,7 +101,8 @@ impl ControllerRequest for EndRun {
 /// Cancels a move whose reason has ended, whose new broker cannot take it, or that has no replica left to copy from.
 /// At its end the preferred replica leads.
 fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
-    let (image, goals) = (round.image(), &asked.goals);
+    let image = round.image();
+    let goals = &asked.goals;
     let mut change = None;
     if let Ok(mut plan) = round.plan(topic, index) {
         let partition = plan.before;
@@ -141,7 +142,8 @@ fn keep_pins(round: &mut Round, is_on: bool) -> bool {
         return false;
     }
     if is_on {
-        let (image, mut records) = (round.image(), Vec::new());
+        let image = round.image();
+        let mut records = Vec::new();
         for topic in image.topics.iter() {
             let moving = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.is_reassigning());
             let of_users = moving.filter(|(index, _)| !is_own_move(image, topic.id, *index));
@@ -177,7 +179,8 @@ fn forget(round: &mut Round, note: PartitionNote, is_meant: impl Fn(TopicId) -> 
 
 /// Starts the next reassignment of a move, and returns the rest. `None` if its partition has changed.
 fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<PlannedMove> {
-    let (image, PlannedMove { topic, index, .. }) = (round.image(), &planned);
+    let image = round.image();
+    let PlannedMove { topic, index, .. } = &planned;
     let mut plan = round.plan(*topic, *index).ok()?;
     let is_urgent = planned.from.iter().any(|id| goals.is_leaving(image, *id)) || planned.from.len() < planned.to.len();
     let is_pinned = !is_urgent && PartitionNote::Pinned.of(image, *topic, *index).is_some();
@@ -225,7 +228,8 @@ fn reason(image: &ClusterImage, goals: &Goals, plan: &Plan<'_>) -> MoveReason {
 /// The replicas after the next reassignment. Of several exchanges that keep the rack rule, the one that gains least
 /// comes first: a better one could take the only rack to which another replica may go.
 fn next_replicas(image: &ClusterImage, PlannedMove { from, to, .. }: &PlannedMove) -> Vec<BrokerId> {
-    let (arriving, departing) = (without(to, from), without(from, to));
+    let arriving = without(to, from);
+    let departing = without(from, to);
     if arriving.len() <= 1 {
         return to.clone();
     }

@@ -33,7 +33,8 @@ const REORDERS_MAX: usize = 200;
 
 /// Runs for ever.
 pub async fn run(tasks: ControllerTasks) {
-    let (mut active, mut images) = (tasks.requests.active.clone(), tasks.published.watch());
+    let mut active = tasks.requests.active.clone();
+    let mut images = tasks.published.watch();
     loop {
         let Ok(epoch) = active.wait_for(Option::is_some).await.map(|epoch| *epoch) else { return };
         let now = tasks.env().now();
@@ -74,7 +75,8 @@ struct ReplicaBalancer<'a> {
 
 impl ReplicaBalancer<'_> {
     async fn look(&mut self, image: &Arc<ClusterImage>) -> Result<(), ApiError> {
-        let (tasks, now) = (self.tasks, self.tasks.env().now());
+        let tasks = self.tasks;
+        let now = self.tasks.env().now();
         let has_returned = tasks.balancer.seen.lock().presences.observe(image, now);
         if has_returned && tasks.settings.rebalance_interval.is_some() {
             tasks.elect_preferred_leaders().await;
@@ -99,7 +101,8 @@ impl ReplicaBalancer<'_> {
         if forgets && are_kept {
             self.last_move = now;
         }
-        let (before, image) = (image, tasks.published.image());
+        let before = image;
+        let image = tasks.published.image();
         if has_move_ended(before, &image) {
             self.last_end = tasks.env().now();
         }
@@ -119,13 +122,15 @@ impl ReplicaBalancer<'_> {
     }
 
     async fn plan(&self, image: &Arc<ClusterImage>, goals: Goals, usage: ClusterUsage) -> MoveQueue {
-        let (of_image, of_goals) = (image.clone(), goals.clone());
+        let of_image = image.clone();
+        let of_goals = goals.clone();
         let MovePlan { moves, open, .. } = self.tasks.env().blocking(move || plan(&of_image, &of_goals, &usage)).await;
         if !moves.is_empty() {
             let copies: usize = moves.iter().map(PlannedMove::copies).sum();
             tracing::info!(partitions = moves.len(), copies, "partition reassignments planned");
         }
-        let (members, made) = (goals.members(image), self.tasks.env().now());
+        let members = goals.members(image);
+        let made = self.tasks.env().now();
         MoveQueue { goals, members, open, moves: moves.into(), made, has_started: false }
     }
 
@@ -137,7 +142,9 @@ impl ReplicaBalancer<'_> {
         policy: BalancePolicy,
         stalled: &[BrokerId],
     ) -> Result<Option<MoveQueue>, ApiError> {
-        let (requests, goals, under_way) = (&self.tasks.requests, queue.goals.clone(), own_moves(image).len());
+        let requests = &self.tasks.requests;
+        let goals = queue.goals.clone();
+        let under_way = own_moves(image).len();
         if queue.moves.is_empty() && under_way == 0 && run_factor(image).is_some() {
             if requests.request(EndRun { goals, policy }).await? {
                 self.tasks.elect_preferred_leaders().await;
@@ -173,7 +180,9 @@ impl MoveQueue {
 
     /// Takes the first moves, up to `copies_max` that copy. One whose partition is still on its way waits.
     fn take_next(&mut self, image: &ClusterImage, copies_max: usize) -> Vec<PlannedMove> {
-        let (mut next, mut waiting, mut copies) = (Vec::new(), Vec::new(), 0);
+        let mut next = Vec::new();
+        let mut waiting = Vec::new();
+        let mut copies = 0;
         while let Some(planned) = self.moves.pop_front() {
             let does_copy = planned.copies() > 0;
             if is_own_move(image, planned.topic, planned.index) {

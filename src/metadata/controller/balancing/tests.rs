@@ -50,7 +50,8 @@ impl MadeUpCluster {
 
     fn add_brokers(&mut self, racks: &str) {
         for rack in racks.chars() {
-            let (id, rack) = (self.image.brokers.len() as i32 + 1, (rack != '-').then(|| rack.to_string()));
+            let id = self.image.brokers.len() as i32 + 1;
+            let rack = (rack != '-').then(|| rack.to_string());
             self.image.absorb(&[MetadataRecord::RegisterBroker(Broker { rack, ..Broker::plain(id) })]);
         }
     }
@@ -71,7 +72,8 @@ impl MadeUpCluster {
         let topic = KafkaUuid(1000 + number as u128);
         self.image.absorb(&[MetadataRecord::Topic { id: topic, name: format!("t{number}") }]);
         for (index, replicas) in (0..).zip(partitions) {
-            let (isr, leader) = (replicas.clone(), Some(replicas[0]));
+            let isr = replicas.clone();
+            let leader = Some(replicas[0]);
             let registration = PartitionRegistration { replicas, isr, leader, ..PartitionRegistration::default() };
             self.image.absorb(&[MetadataRecord::Partition { topic, index, registration }]);
         }
@@ -176,7 +178,8 @@ impl MadeUpCluster {
 
     /// Moves `at_once` partitions and plans again, until nothing is left. Checks every step, and counts the copies.
     fn run(&mut self, at_once: usize) -> usize {
-        let (mut left, mut copies) = (BTreeSet::new(), 0);
+        let mut left = BTreeSet::new();
+        let mut copies = 0;
         for _ in 0..2000 {
             let before = self.partitions();
             if self.start(at_once).unwrap().is_empty() {
@@ -269,7 +272,8 @@ fn a_run_raises_the_factor_and_ends() {
 
 #[test]
 fn a_full_disk_is_relieved_and_not_filled_again() {
-    let (mut cluster, sizes) = (MadeUpCluster::with("--").topic("1 1 2 2"), [60, 30, 20, 20]);
+    let mut cluster = MadeUpCluster::with("--").topic("1 1 2 2");
+    let sizes = [60, 30, 20, 20];
     cluster.order(BALANCE_ONCE, "true");
     for expected in ["2 1 2 2", "2 1 1 2", "2 1 1 2"] {
         cluster.measure(&[100, 1000], &sizes);
@@ -299,7 +303,8 @@ fn users_keep_their_reassignments_and_may_cancel_the_others() {
 #[test]
 fn moves_wait_for_a_broker_until_it_is_gone() {
     let mut cluster = MadeUpCluster::with("----").topic("12 12");
-    let (mut presences, start) = (Presences::default(), Env::real().now());
+    let mut presences = Presences::default();
+    let start = Env::real().now();
     assert!(presences.observe(&cluster.image, start) && !presences.observe(&cluster.image, start));
     cluster.order(BALANCE_ONCE, "true");
     cluster.fence(2, true);
@@ -347,9 +352,11 @@ fn moves_do_not_wait_for_a_broker_that_is_full_or_never_catches_up() {
     let mut cluster = MadeUpCluster::with("---").topic("123");
     cluster.fence(2, true);
     cluster.change(0, PartitionChange { isr: Some(ids("1")), ..PartitionChange::default() });
-    let (mut presences, start) = (Presences::default(), Env::real().now());
+    let mut presences = Presences::default();
+    let start = Env::real().now();
     presences.observe(&cluster.image, start);
-    let (soon, late) = (start + Duration::from_secs(1), start + POLICY.gone_after);
+    let soon = start + Duration::from_secs(1);
+    let late = start + POLICY.gone_after;
     assert_eq!(presences.stalled(|_| Some(start), POLICY.gone_after, soon), [], "that report is from before");
     assert_eq!(presences.stalled(|_| Some(soon), POLICY.gone_after, soon), ids("23"));
     assert_eq!(presences.stalled(|_| None, POLICY.gone_after, late), ids("3"));
@@ -359,7 +366,8 @@ fn moves_do_not_wait_for_a_broker_that_is_full_or_never_catches_up() {
 #[test]
 fn leaderships_return_to_a_broker_that_started_before_the_last_leader() {
     let mut cluster = MadeUpCluster::with("--").topic("12");
-    let (mut presences, now) = (Presences::default(), Env::real().now());
+    let mut presences = Presences::default();
+    let now = Env::real().now();
     let steps = [(None, "2", true), (Some(BrokerId(2)), "2", false), (Some(BrokerId(2)), "12", true)];
     for (leader, isr, has_returned) in steps {
         cluster.change(0, PartitionChange { leader: Some(leader), isr: Some(ids(isr)), ..PartitionChange::default() });
@@ -408,10 +416,12 @@ fn plans_for_100_000_partitions() {
     let mut worst = 0;
     for brokers in [(40, 10, 1), (40, 10, 5), (39, 12, 3)] {
         for (topics, partitions) in [(1, 100_000), (1000, 100), (10_000, 10), (100_000, 1)] {
-            let (cluster, env) = (grown(brokers, topics, partitions), Env::real());
+            let cluster = grown(brokers, topics, partitions);
+            let env = Env::real();
             let began = env.now();
             let plan = cluster.plan();
-            let (took, (copies, fewest)) = (env.now() - began, copies_and_fewest(&cluster, &plan));
+            let took = env.now() - began;
+            let (copies, fewest) = copies_and_fewest(&cluster, &plan);
             println!("{brokers:?}, {topics} topics: {took:.0?}, {copies} copies, at least {fewest}");
             worst = worst.max(copies * 100 / fewest);
         }

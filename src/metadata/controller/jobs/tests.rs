@@ -61,7 +61,8 @@ fn rotating_raises_the_generation_and_retiring_also_its_floor() {
 fn a_recovered_cluster_uses_no_id_of_the_jobs_that_it_has_lost() {
     let mut before = cluster().replay(&[MetadataRecord::ClusterId { id: KafkaUuid(7).into() }]);
     assert_eq!(decide(&mut before, job(JobAction::Rotate, 1, &[])), Ok(1));
-    let (node, id) = (BrokerId(1), KafkaUuid(42));
+    let node = BrokerId(1);
+    let id = KafkaUuid(42);
     let recovery = crate::Recovery { node, directories: Vec::new(), kraft_version: 1, is_alone: false, id, now_ms: 0 };
     let image = &mut recovery.image(&before).unwrap();
     let [first, second] = [2, 3].map(|salt| decide(image, job(JobAction::Rotate, salt, &[])).unwrap());

@@ -68,7 +68,8 @@ fn a_span_survives_a_snapshot_and_ends_when_the_start_passes_it() {
     first_index(&[1, 2]).decide(round).unwrap();
     for (offset, has_span) in [(15, true), (20, false)] {
         round.accept(vec![MetadataRecord::Tier(TierRecord::Start { id: ID, offset })]);
-        let (image, mut out) = (round.image(), FieldWriter::new());
+        let image = round.image();
+        let mut out = FieldWriter::new();
         let records: Vec<_> =
             image.records().into_iter().map(ClusterRecord::Base).chain(later_records(image)).collect();
         out.list(records.iter(), |out, record| record.encode(out));
@@ -92,7 +93,8 @@ fn only_a_cluster_that_may_not_write_adopts_records() {
     };
     let start = || MetadataRecord::Tier(TierRecord::Start { id: ID, offset: 10 });
     assert!(adopt(start()).decide(round).is_err());
-    let (before, standing) = (TierOwner::default(), TierStanding::Recovered(5));
+    let before = TierOwner::default();
+    let standing = TierStanding::Recovered(5);
     let after = TierOwner { other: Some(1), ..before };
     ManifestChange::Standing { before, after, standing }.decide(round).unwrap();
     assert_eq!(TierStanding::of(round.image()), standing);

@@ -13,7 +13,8 @@ const EPOCH: LeaderEpoch = 3;
 
 fn round() -> Round {
     let registration = PartitionRegistration { leader_epoch: EPOCH, ..PartitionRegistration::default() };
-    let (name, key) = ("t".to_owned(), TIERED.to_owned());
+    let name = "t".to_owned();
+    let key = TIERED.to_owned();
     let records = [
         MetadataRecord::Topic { id: PARTITION.topic, name: name.clone() },
         MetadataRecord::Partition { topic: PARTITION.topic, index: 0, registration },
@@ -105,7 +106,9 @@ fn a_rewrite_needs_its_sources_and_a_release_all_records() {
     let changes = [LogChange::Start(5), LogChange::Release(6), LogChange::Remove, LogChange::Release(5)];
     let taken = ask(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
     assert_eq!(taken, Ok(vec![true, false, false, false]));
-    let (name, key, value) = ("t".to_owned(), FETCH_BACK.to_owned(), Some("true".to_owned()));
+    let name = "t".to_owned();
+    let key = FETCH_BACK.to_owned();
+    let value = Some("true".to_owned());
     round.accept(vec![MetadataRecord::Config { kind: ResourceKind::Topic, name, key, value }]);
     let taken = ask(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
     assert_eq!(taken, Ok(vec![true, false, false, true]));
@@ -115,7 +118,8 @@ fn a_rewrite_needs_its_sources_and_a_release_all_records() {
 #[test]
 fn a_cluster_that_has_lost_the_bucket_begins_no_pack() {
     let round = &mut round();
-    let (before, after) = (TierOwner::default(), TierOwner { other: Some(4), ..TierOwner::default() });
+    let before = TierOwner::default();
+    let after = TierOwner { other: Some(4), ..TierOwner::default() };
     ask(round, TierChange::Owner { before, after }).unwrap();
     assert!(ask(round, TierChange::Owner { before, after: before }).is_err());
     assert!(ask(round, TierChange::Begin { pack: KafkaUuid(1), order: 0, keys: Vec::new() }).is_err());
@@ -125,7 +129,8 @@ fn a_cluster_that_has_lost_the_bucket_begins_no_pack() {
 fn the_claim_of_an_empty_place_forgets_the_copies_but_no_tiered_run() {
     let round = &mut round();
     assert!(uploads(round, run(1, 0, 10), EPOCH));
-    let (copy, key) = ((RemoteKind::Copy, PARTITION), Some(TierKey { topic: KafkaUuid(8), generation: 0 }));
+    let copy = (RemoteKind::Copy, PARTITION);
+    let key = Some(TierKey { topic: KafkaUuid(8), generation: 0 });
     let records = [TierRecord::Open { id: copy, start: 0, opened_ms: 0 }, TierRecord::Key { id: 5, key }];
     round.accept(records.map(MetadataRecord::Tier).to_vec());
     for (generation, previous, logs, keys) in [(1, 9, 2, 1), (2, 0, 1, 0)] {

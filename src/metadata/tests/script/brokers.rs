@@ -97,7 +97,8 @@ impl Runner {
         self.decide(AlterPartitions { sender, epoch, changes: vec![change] }, |answer| match answer {
             Ok(altered) => match &altered[0] {
                 Ok(AlteredPartition { leader, leader_epoch, isr, recovering, partition_epoch }) => {
-                    let (leader, isr) = (list(leader.as_slice()), list(isr));
+                    let leader = list(leader.as_slice());
+                    let isr = list(isr);
                     let recovering = if *recovering { " recovering" } else { "" };
                     format!("ok isr={isr} leader={leader}@{leader_epoch} pe={partition_epoch}{recovering}")
                 }

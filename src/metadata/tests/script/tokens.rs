@@ -18,13 +18,16 @@ impl Runner {
     pub(super) fn token(&mut self, words: &Words<'_>) {
         const HOUR_MS: i64 = 3_600_000;
         let named = |key: &str| words.value(key).unwrap_or("User:alice").to_owned();
-        let (verb, id) = (words.0[0], words.0.get(1).map_or_else(String::new, |id| (*id).to_owned()));
-        let (now_ms, requester) = (words.number("at", 0) * HOUR_MS, named("by"));
+        let verb = words.0[0];
+        let id = words.0.get(1).map_or_else(String::new, |id| (*id).to_owned());
+        let now_ms = words.number("at", 0) * HOUR_MS;
+        let requester = named("by");
         let period_ms = |key: &str| words.number(key, 0) * HOUR_MS;
         let change = match verb {
             "issue" => {
                 let renewers = words.value("renewers").into_iter().flat_map(|text| text.split(','));
-                let (owner, renewers) = (named("owner"), renewers.map(str::to_owned).collect());
+                let owner = named("owner");
+                let renewers = renewers.map(str::to_owned).collect();
                 let lifetime_ms = period_ms("lifetime");
                 let request = CreateDelegationToken { id, owner, requester, renewers, lifetime_ms, now_ms };
                 return self.decide(request, told);

@@ -52,7 +52,8 @@ fn multi(parts: &[(i32, Vec<u8>)]) -> (i32, Vec<u8>) {
 
 /// Imports with a log whose transactions begin at `first`, and behind which is `tail`.
 fn import(first: i64, transactions: &[(i32, Vec<u8>)], tail: &[u8]) -> Result<TransferReport, String> {
-    let (cluster, mut log) = (cluster(), [&b"ZKLG"[..], &[0; 12]].concat());
+    let cluster = cluster();
+    let mut log = [&b"ZKLG"[..], &[0; 12]].concat();
     for (zxid, (kind, body)) in (first..).zip(transactions) {
         let entry = [&[0; 12][..], &zxid.to_be_bytes(), &[0; 8], &kind.to_be_bytes(), body].concat();
         log.extend([&adler32(&entry).to_be_bytes()[..], &sized(&entry), b"B"].concat());

@@ -41,7 +41,8 @@ fn erase_a(leader: &Partition) -> Jobs {
 
 /// How many records with the keys `a` and `b` a reader gets.
 async fn served(partition: &Arc<Partition>) -> (usize, usize) {
-    let (offsets, mut keys) = (partition.offsets_if_any().unwrap(), Vec::<Bytes>::new());
+    let offsets = partition.offsets_if_any().unwrap();
+    let mut keys = Vec::<Bytes>::new();
     let mut from = offsets.log_start;
     while from < offsets.log_end {
         for batch in partition.read(read_request(from, Isolation::LogEnd)).await.unwrap().batches {
@@ -68,7 +69,8 @@ async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
     produce(cluster.partition(1), 35).await;
     let jobs = erase_a(cluster.partition(1));
     produce(cluster.partition(1), 1).await;
-    let (bytes_before, mut crashes) = (cluster.partition(1).size().0, 0);
+    let bytes_before = cluster.partition(1).size().0;
+    let mut crashes = 0;
     loop {
         cluster.partition(1).follow_jobs(&jobs, false);
         assert_eq!(served(cluster.partition(1)).await, (1, 36));
@@ -105,7 +107,8 @@ async fn a_replica_that_has_diverged_erases_beyond_the_end_and_can_still_truncat
     cluster.catch_up(&[2, 3]).await;
     produce(cluster.partition(1), 2).await;
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
-    let (jobs, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
+    let jobs = erase_a(cluster.partition(2));
+    let old = cluster.partition(1);
     produce(cluster.partition(2), 1).await;
     [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_jobs(&jobs, false));
     while turn(old, &jobs, 9).await != RewriteTurn::Done {}
@@ -121,7 +124,8 @@ async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
     cluster.catch_up(&[2, 3]).await;
     produce(cluster.partition(1), 25).await;
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
-    let (jobs, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
+    let jobs = erase_a(cluster.partition(2));
+    let old = cluster.partition(1);
     old.follow_jobs(&jobs, false);
     let truncate = |_| async { assert_eq!(cluster.fetch(1).await, Ok(false)) };
     assert_eq!(old.rewrite(&jobs, 9, truncate).await, Ok(RewriteTurn::More));
@@ -134,7 +138,8 @@ async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
 #[tokio::test]
 async fn a_move_copies_nothing_while_a_step_is_not_on_disk() {
     let cluster = led_by_1();
-    let (leader, target) = (cluster.partition(1), data_dir(&cluster.env, &MemoryDisk::new(), KafkaUuid(10)));
+    let leader = cluster.partition(1);
+    let target = data_dir(&cluster.env, &MemoryDisk::new(), KafkaUuid(10));
     produce(leader, 2).await;
     leader.core.lock().note_replacement();
     leader.move_to(&target, Ok(())).unwrap();
@@ -146,7 +151,8 @@ async fn a_move_copies_nothing_while_a_step_is_not_on_disk() {
 #[tokio::test]
 async fn a_mirror_does_not_copy_erased_records_again() {
     let cluster = led_by_1();
-    let (source, mirror) = (cluster.partition(1), cluster.partition(2));
+    let source = cluster.partition(1);
+    let mirror = cluster.partition(2);
     produce(source, 3).await;
     let completed = MetadataRecord::Order(JobChange::Completed { id: 1, at_ms: 0 });
     let jobs = ClusterImage { orders: erase_a(source), ..ClusterImage::default() }.replay(&[completed]).orders;

@@ -72,7 +72,8 @@ impl Life {
             let all = directories.iter().map(|directory| directory.id).collect();
             StoredLogs::sort(logs, &KnownDirs { directories: all, some_missing, assigned })
         };
-        let (assigned_is_here, found_as) = (directories.iter().any(|one| one.id == assigned), &found);
+        let assigned_is_here = directories.iter().any(|one| one.id == assigned);
+        let found_as = &found;
         let found = found_as(assigned);
         let home = |found: &StoredLogs| found.log.as_ref().map(PartitionLog::directory);
         if alone {
@@ -100,7 +101,8 @@ impl Life {
         if !self.partition.claim_move() {
             return;
         }
-        let (partition, env) = (self.partition.clone(), self.env.clone());
+        let partition = self.partition.clone();
+        let env = self.env.clone();
         self.movers.push(env.clone().spawn(async move {
             let turn = Semaphore::new(1);
             loop {
@@ -160,7 +162,8 @@ impl Model {
     async fn check(&self, partition: &Arc<Partition>) {
         let offsets = partition.offsets_if_any().unwrap();
         assert_eq!((offsets.log_start, offsets.log_end), (self.start, self.end));
-        let (mut from, mut found) = (offsets.log_start, Vec::new());
+        let mut from = offsets.log_start;
+        let mut found = Vec::new();
         while from < offsets.log_end {
             let ask = read_request(from, Isolation::LogEnd);
             let batches = partition.read(ask).await.unwrap().batches;
@@ -330,8 +333,10 @@ impl World {
         if end.log_start == end.log_end && end.log_end != model.end {
             // The log restarted, without producers.
             model.batches.clear();
-            (model.start, model.safe) = (end.log_start, end.log_start);
-            (model.producers_known, model.deleted) = (true, false);
+            model.start = end.log_start;
+            model.safe = end.log_start;
+            model.producers_known = true;
+            model.deleted = false;
         }
         model.cut(end.log_end);
         self.lead();
@@ -348,7 +353,8 @@ impl World {
         let mut others = numbered(&self.disks);
         others.remove(disk);
         let Some(life) = Life::begin(&self.env, &others, self.assigned, false) else { return };
-        (self.life, self.missed) = (life, true);
+        self.life = life;
+        self.missed = true;
         self.look_what_is_left().await;
         self.produce(1, true).await;
         self.tell(true);
@@ -389,7 +395,8 @@ impl World {
                 let before = offsets.log_start + (offsets.high_watermark - offsets.log_start) * part / 16;
                 let low = self.life.partition.delete_records(before).await.unwrap();
                 assert_eq!(low, before);
-                (self.model.start, self.model.deleted) = (before, true);
+                self.model.start = before;
+                self.model.deleted = true;
             }
             Step::Cut(part) => self.cut(*part).await,
             Step::MoveTo(to) => {
@@ -439,7 +446,8 @@ impl World {
 #[tokio::test(start_paused = true)]
 async fn no_reader_misses_an_abort_that_the_new_disk_has_yet_to_write() {
     let world = World::new(1);
-    let (partition, turn) = (&world.life.partition, Semaphore::new(1));
+    let partition = &world.life.partition;
+    let turn = Semaphore::new(1);
     let mut builder = BatchBuilder::new(1).producer(7, 0, 0).transactional();
     builder.push(1, None, Some(&[7; 5000]), &[]); // Too large for the tail cache.
     partition.append(builder.build(), Origin::Client, Acks::All).unwrap();
@@ -452,7 +460,8 @@ async fn no_reader_misses_an_abort_that_the_new_disk_has_yet_to_write() {
     let marker = TransactionMarker { producer_id: 7, producer_epoch: 0, end, transaction_version: 0 };
     partition.append_marker(&marker, Origin::Client).unwrap();
     partition.all_synced().await.unwrap();
-    let (range, ask) = (partition.stable_range().unwrap(), read_request(0, Isolation::ReadCommitted));
+    let range = partition.stable_range().unwrap();
+    let ask = read_request(0, Isolation::ReadCommitted);
     let meanwhile = async {
         assert_eq!((partition.directory(), partition.durable_end()), (Some(directory_id(1)), 1));
         assert!(partition.read_blocking(&ask).unwrap().batches.is_empty());

@@ -35,7 +35,8 @@ fn answer(partition: &mut SharePartition, offsets: &[Offset], fails: fn(Offset) 
 
 #[test]
 fn the_wait_doubles_up_to_its_limit() {
-    let (mut partition, mut deliveries) = (load(&[]), Vec::new());
+    let mut partition = load(&[]);
+    let mut deliveries = Vec::new();
     for now_ms in (0..20_000).step_by(100) {
         let offsets = fetch(&mut partition, 1, now_ms);
         deliveries.extend(offsets.iter().map(|_| now_ms));

@@ -247,7 +247,8 @@ impl Trial {
                 self.fetch(MEMBERS[*member], *records_max, *is_strict);
             }
             Step::Acknowledge { member, every, says } => {
-                let (member, says) = (MEMBERS[*member], AcknowledgeType::from_code(*says).unwrap());
+                let member = MEMBERS[*member];
+                let says = AcknowledgeType::from_code(*says).unwrap();
                 let held = self.partition.ranges(|known| known.is_held_by(member)).into_iter();
                 let some = held.flat_map(|(first, last)| first..=last).filter(|offset| offset % every == 0);
                 let said: Vec<_> = some.map(|offset| say(offset, offset, says)).collect();
@@ -277,7 +278,8 @@ impl Trial {
                     count: *count,
                 };
                 let batches: Vec<_> = batches.iter().map(batch).collect();
-                (self.partition, self.changes) = (SharePartition::load(*start, &batches, *start).unwrap(), None);
+                self.partition = SharePartition::load(*start, &batches, *start).unwrap();
+                self.changes = None;
             }
         }
     }

@@ -25,7 +25,8 @@ fn a_chain_of_bare_references_takes_no_stack() {
 fn a_chain_of_subschemas_is_counted() {
     on_large_stack(|| {
         let with = |count, last| schema(&chain(count, "{'properties':{'a':@}}", last));
-        let (integer, number) = ("{'type':'integer'}", "{'type':'number'}");
+        let integer = "{'type':'integer'}";
+        let number = "{'type':'number'}";
         for count in [5_000, WorkBudget::DEPTH_MAX - 1] {
             assert_eq!(changes(&with(count, number), &with(count, integer)), "TYPE_NARROWED");
         }
@@ -57,7 +58,8 @@ fn doubling_combinations_are_compared_once() {
     for keyword in ["oneOf", "allOf"] {
         let link = format!("{{'{keyword}':[{{'title':'a','allOf':[@]}},{{'title':'b','allOf':[@]}}]}}");
         let with = |last| schema(&chain(60, &link, last));
-        let (integer, number) = (with("{'type':'integer'}"), with("{'type':'number'}"));
+        let integer = with("{'type':'integer'}");
+        let number = with("{'type':'number'}");
         let budget = &mut WorkBudget::new(20_000);
         assert_eq!(number.reads(&integer, ComparisonPolicy::Strict, budget).map(|found| found.len()), Ok(0));
         assert_eq!(integer.reads(&number, ComparisonPolicy::Strict, budget).map(|found| found.len()), Ok(1));
@@ -98,7 +100,8 @@ fn wide_schemas_take_linear_work() {
         ("{'oneOf':[@]}", retitled("a"), retitled("b")),
         ("{'properties':{@}}", listed(0..COUNT, |at| format!("'{at}':{}", constant(at))), "'0':{}".into()),
     ] {
-        let (old, new) = (schema(&outside.replace('@', &old)), schema(&outside.replace('@', &new)));
+        let old = schema(&outside.replace('@', &old));
+        let new = schema(&outside.replace('@', &new));
         let budget = &mut WorkBudget::new(20 * COUNT as u64);
         assert_eq!(new.reads(&old, ComparisonPolicy::Strict, budget), Ok(Vec::new()), "{outside}");
     }
@@ -107,7 +110,8 @@ fn wide_schemas_take_linear_work() {
 #[test]
 fn patterns_are_bounded() {
     assert_refused(parse(&format!("{{'pattern':'{}'}}", "(".repeat(100_000))), "nested too deeply");
-    let (pattern, name) = ("^(a|aa)+\\\\1(?=b)", "a".repeat(60));
+    let pattern = "^(a|aa)+\\\\1(?=b)";
+    let name = "a".repeat(60);
     let by_name = format!("{{'patternProperties':{{'{pattern}':{{}}}}}}");
     let why = changes(&schema(&format!("{{'properties':{{'{name}':{{}}}}}}")), &schema(&by_name));
     assert!(why.contains("backtracking limit exceeded"), "{why}");

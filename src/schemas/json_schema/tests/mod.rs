@@ -63,7 +63,8 @@ fn codec(schema: JsonSchema) -> JsonCodec {
 
 /// The payload, or the error.
 fn encode(codec: &JsonCodec, value: &str) -> Result<String, String> {
-    let (value, mut payload) = (Json::parse(&value.replace('\'', "\"")).unwrap(), Vec::new());
+    let value = Json::parse(&value.replace('\'', "\"")).unwrap();
+    let mut payload = Vec::new();
     codec.encode(&value, &mut payload, &mut WorkBudget::new(1_000_000)).map_err(|why| why.0)?;
     Ok(String::from_utf8(payload).unwrap())
 }

@@ -94,7 +94,8 @@ fn a_ref_leads_into_its_document() {
 
 #[test]
 fn a_ref_leads_into_references_by_their_names() {
-    let (integer, holder) = ("{'type':'integer'}", "{'definitions':{'a':{'$ref':'#/b'}},'b':{'type':'integer'}}");
+    let integer = "{'type':'integer'}";
+    let holder = "{'definitions':{'a':{'$ref':'#/b'}},'b':{'type':'integer'}}";
     for (reference, references) in [
         ("a.json", &[("a.json", integer)][..]),
         ("./a.json#", &[("a.json", integer)]),

@@ -60,7 +60,8 @@ fn a_schema_that_cannot_validate_still_reads() {
         ("{'pattern':'(a{1000}){1000}'}", "too large"),
         ("{'$ref':'https://schemas.invalid/a.json'}", "is not in the schema"),
     ] {
-        let (codec, mut out) = (codec(parse_as(Strictness::Stored, text, &[]).unwrap()), String::new());
+        let codec = codec(parse_as(Strictness::Stored, text, &[]).unwrap());
+        let mut out = String::new();
         assert_refused(encode(&codec, "1"), cause);
         codec.decode(b"1", &[], &mut out, &mut WorkBudget::default()).unwrap();
         assert_eq!(out, "1");

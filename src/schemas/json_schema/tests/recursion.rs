@@ -55,7 +55,8 @@ fn first_fits(old: &[TestDefinition; COUNT], new: &[TestDefinition; COUNT]) -> b
 
 #[test]
 fn verdicts_do_not_depend_on_what_was_assumed() {
-    let (mut rng, mut fitting) = (ChaCha8Rng::seed_from_u64(1), 0);
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut fitting = 0;
     for _ in 0..3000 {
         let old = std::array::from_fn(|_| random(&mut rng));
         let new = old.map(|definition| if rng.next_u32().is_multiple_of(4) { random(&mut rng) } else { definition });

@@ -7,7 +7,8 @@ const CLOSED: &str = "'type':'object','additionalProperties':false";
 /// Asserts what the second says as a reader of the first, and then the reverse.
 #[track_caller]
 fn check_as_written(first: &str, second: &str, forwards: &str, backwards: &str) {
-    let (one, other) = (schema(first), schema(second));
+    let one = schema(first);
+    let other = schema(second);
     assert_eq!((&*changes(&one, &other), &*changes(&other, &one)), (forwards, backwards), "{first} → {second}");
     assert_eq!((&*changes(&one, &one), &*changes(&other, &other)), ("", ""), "{first}, {second}");
 }
@@ -41,7 +42,8 @@ fn kinds() {
 
 #[test]
 fn properties_of_a_closed_model() {
-    let (none, removed) = (format!("{{{CLOSED}}}"), "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL");
+    let none = format!("{{{CLOSED}}}");
+    let removed = "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL";
     let with = |property, required| format!("{{{CLOSED},'properties':{{'a':{property}}},'required':[{required}]}}");
     check(&none, &with("{'type':'string'}", ""), "", removed);
     check(&none, &with("{'type':'string','default':''}", "'a'"), "", removed);
@@ -85,7 +87,8 @@ fn required() {
     check(&with("{}", "'a'"), &with("{}", ""), "", "REQUIRED_ATTRIBUTE_ADDED");
     check(&with("{'default':1}", "'a'"), &with("{'default':1}", ""), "", "");
     check(&with("{}", "'b'"), &with("{}", ""), "", "");
-    let (optional, needed) = (with("{'default':null}", ""), with("{'default':null}", "'a'"));
+    let optional = with("{'default':null}", "");
+    let needed = with("{'default':null}", "'a'");
     check_as_written(&optional, &needed, "", "");
     check_modern(&optional, &needed, "REQUIRED_ATTRIBUTE_ADDED", "");
     let beside_ref = "{'$ref':'#','default':1}";
@@ -103,8 +106,10 @@ fn additional_and_unevaluated() {
         ("'type':'array'", "unevaluatedItems", "UNEVALUATED_ITEMS", true),
     ] {
         let check = if is_modern { check_modern } else { check_as_written };
-        let (absent, with) = (format!("{{{kind}}}"), |value: &str| format!("{{{kind},'{keyword}':{value}}}"));
-        let (removed, narrowed) = (format!("{name}_REMOVED"), format!("{name}_NARROWED"));
+        let absent = format!("{{{kind}}}");
+        let with = |value: &str| format!("{{{kind},'{keyword}':{value}}}");
+        let removed = format!("{name}_REMOVED");
+        let narrowed = format!("{name}_NARROWED");
         check(&with("false"), &absent, "", &removed);
         check(&with("false"), &with("{'type':'null'}"), "", &removed);
         check(&with("{'type':'null'}"), &absent, "", &narrowed);
@@ -181,7 +186,8 @@ fn items_and_tuples() {
     for (tuple, rest) in [("items", "additionalItems"), ("prefixItems", "items")] {
         let check = if tuple == "items" { check_as_written } else { check_modern };
         let with = |more, others| format!("{{'{tuple}':[{{}}{more}],'{rest}':{others}}}");
-        let (integer, number) = (",{'type':'integer'}", ",{'type':'number'}");
+        let integer = ",{'type':'integer'}";
+        let number = ",{'type':'number'}";
         check(&with(integer, "true"), &with(number, "true"), "", "TYPE_NARROWED");
         check(&with("", "true"), &with(number, "true"), "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", "");
         check(&with("", "true"), &with(",{}", "true"), "", "");
@@ -216,7 +222,9 @@ fn plain_and_combined() {
 
 #[test]
 fn combinations() {
-    let (one, two, three) = (&["null"], &["null", "string"], &["string", "array", "null"]);
+    let one = &["null"];
+    let two = &["null", "string"];
+    let three = &["string", "array", "null"];
     for keyword in ["allOf", "oneOf"] {
         check(&combined(keyword, two), &combined("anyOf", two), "", "COMBINED_TYPE_CHANGED");
     }
@@ -236,8 +244,8 @@ fn combinations() {
     check(&lengths([1, 3, 5]), &lengths([5, 4, 2]), "", changed);
     check(&lengths([1, 3, 5]), &lengths([6, 4, 2]), "", changed);
     check(&lengths([3, 4, 5]), &lengths([9, 2, 8]), changed, changed);
-    let (typed, nullable) =
-        ("{'type':'string','enum':['a']}", "{'anyOf':[{'type':'string','enum':['a']},{'type':'null'}]}");
+    let typed = "{'type':'string','enum':['a']}";
+    let nullable = "{'anyOf':[{'type':'string','enum':['a']},{'type':'null'}]}";
     check_as_written(typed, nullable, changed, "COMBINED_TYPE_CHANGED");
     check_modern(typed, nullable, "", "COMBINED_TYPE_CHANGED");
 }
@@ -265,7 +273,8 @@ fn what_is_not_compared() {
 
 #[test]
 fn lenient_allows_changes_of_the_content_model() {
-    let (open, closed) = ("{'type':'object'}", "{'additionalProperties':false}");
+    let open = "{'type':'object'}";
+    let closed = "{'additionalProperties':false}";
     for (old, new, expected) in [
         (open, "{'properties':{'a':{'type':'null'}}}", ""),
         (open, "{'properties':{'a':{'type':'null','default':null}},'required':['a']}", ""),
@@ -280,7 +289,8 @@ fn lenient_allows_changes_of_the_content_model() {
         ("{'additionalProperties':{'type':'string'}}", "{'properties':{'a':{'type':'null'}}}", "TYPE_CHANGED"),
         ("{'oneOf':[{'type':'object'}]}", "{'oneOf':[{'additionalProperties':false}]}", ""),
     ] {
-        let (one, other) = (schema(old), schema(new));
+        let one = schema(old);
+        let other = schema(new);
         assert_eq!(changes_under(ComparisonPolicy::Lenient, &one, &other), expected, "{old} → {new}");
         assert_ne!(changes(&one, &other), "", "{old} → {new}");
     }

@@ -11,7 +11,8 @@ fn findings(reader: &ProtobufSchema, writer: &ProtobufSchema) -> String {
 /// `backward` is what the new schema finds as a reader, `forward` what the old one finds. Descriptors give the same.
 #[track_caller]
 fn check_files(old: &str, new: &str, backward: &str, forward: &str) {
-    let (old, new) = (parse(old), parse(new));
+    let old = parse(old);
+    let new = parse(new);
     assert_eq!((&*findings(&new, &old), &*findings(&old, &new)), (backward, forward));
     let described = parse(&serialized(&old));
     assert_eq!((&*findings(&new, &described), &*findings(&described, &new)), (backward, forward));
@@ -110,7 +111,8 @@ fn only_the_written_label_of_a_number_counts() {
 
 #[test]
 fn oneofs_grow() {
-    let (one, two) = ("oneof o { int32 a = 1; }", "oneof o { int32 a = 1; int32 b = 2; }");
+    let one = "oneof o { int32 a = 1; }";
+    let two = "oneof o { int32 a = 1; int32 b = 2; }";
     check("", two, "", "");
     let doubled = parse(&proto3(&format!("message M {{ int32 c = 1; {two} }}")));
     assert_eq!(findings(&doubled, &doubled), "");

@@ -67,7 +67,8 @@ fn every_type_makes_the_round_trip_with_the_librarys_bytes() {
         ("pb.Any", r#"{"@type":"type.googleapis.com/N","n":3}"#),
         ("pb.Any", r#"{"@type":"type.googleapis.com/google.protobuf.Duration","value":"1s"}"#),
     ] {
-        let (text, json) = (with_field(kind), format!("{{\"theValue\":{value}}}"));
+        let text = with_field(kind);
+        let json = format!("{{\"theValue\":{value}}}");
         let bytes = encode(&codec(&text), &json).unwrap();
         assert_eq!(decode(&codec(&text), &bytes, &[]).unwrap(), json);
         let mut pool = DescriptorPool::global();

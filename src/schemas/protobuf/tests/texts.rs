@@ -144,7 +144,8 @@ fn a_descriptor_keeps_custom_options_and_is_found_without_them() {
         let extend = "extend .google.protobuf.MessageOptions { optional sint32 size = 5000; }";
         parse(&format!("import 'google/protobuf/descriptor.proto'; message M {{ {option} }} {extend}"))
     };
-    let (with, without) = (file("option (size) = -3;"), file(""));
+    let with = file("option (size) = -3;");
+    let without = file("");
     let described = parse(&serialized(&with));
     assert_eq!(printed(&described, false), printed(&with, false));
     assert_eq!(described.identity(&mut WorkBudget::default()).unwrap(), printed(&without, false));

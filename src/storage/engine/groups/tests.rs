@@ -69,7 +69,8 @@ fn a_group_over_zeros_that_lacks_sectors_is_a_note_and_is_cut_off() {
     let log = open(root.path());
     let append = || log.append(&[Bytes::from(vec![7; 1500])], &[1]);
     (0..50).for_each(|_| _ = append());
-    let (before, start) = (fs::read(&path).unwrap(), log.end().at as usize);
+    let before = fs::read(&path).unwrap();
+    let start = log.end().at as usize;
     let end = start + append() as usize;
     drop(log);
     let after = fs::read(&path).unwrap();

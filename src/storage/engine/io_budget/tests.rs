@@ -15,16 +15,19 @@ fn share(disk_mb: f64, write_mb: u64, classes: &[IoClass]) -> (Vec<f64>, f64) {
 /// From the second second on, every commit also takes `delay`, whatever the volume does.
 fn share_with_delay(disk_mb: f64, write_mb: u64, classes: &[IoClass], delay: Duration) -> (Vec<f64>, f64) {
     let began = Env::real().now();
-    let (mut budget, mut free_at) = (IoBudget::new(began), began);
+    let mut budget = IoBudget::new(began);
+    let mut free_at = began;
     let mut serve = |now: Instant, bytes: u64| {
         free_at = free_at.max(now) + Duration::from_secs_f64(bytes as f64 / (disk_mb * MB));
         free_at + Duration::from_millis(1)
     };
     // When each class continues, and whether it has waited for its turn.
     let mut readers = vec![(began + Duration::from_secs(2), false); classes.len()];
-    let (mut bytes, mut latency) = (vec![0; classes.len()], Duration::ZERO);
+    let mut bytes = vec![0; classes.len()];
+    let mut latency = Duration::ZERO;
     for ms in 0..20_000 {
-        let (now, counts) = (began + Duration::from_millis(ms), u32::from(ms >= 10_000));
+        let now = began + Duration::from_millis(ms);
+        let counts = u32::from(ms >= 10_000);
         if write_mb > 0 {
             let taken = serve(now, write_mb * 1000) - now + delay * u32::from(ms >= 1000);
             budget.note_commit(now, write_mb * 1000, taken);
@@ -65,7 +68,8 @@ fn consumers_never_wait() {
 fn a_delay_that_the_limit_cannot_remove_does_not_starve_background_work() {
     let delayed = |disk_mb, classes| share_with_delay(disk_mb, 5, classes, Duration::from_millis(4));
     assert!(delayed(3000.0, &[Reclaim]).0[0] > 0.9 * delayed(3000.0, &[Immediate]).0[0]);
-    let (alone_ms, unscheduled_ms) = (delayed(125.0, &[]).1, delayed(125.0, &[Immediate; 16]).1);
+    let alone_ms = delayed(125.0, &[]).1;
+    let unscheduled_ms = delayed(125.0, &[Immediate; 16]).1;
     let (rates, scheduled_ms) = delayed(125.0, &[Reclaim; 16]);
     assert!(unscheduled_ms > 5.0 * alone_ms && scheduled_ms < 2.0 * alone_ms, "{unscheduled_ms} {scheduled_ms}");
     assert!(rates.iter().sum::<f64>() > 60.0, "{rates:?}");
@@ -120,7 +124,9 @@ fn background_work_is_a_steady_stream_beside_producers() {
 fn reclaiming_that_is_behind_gets_twice_the_rate_of_producers() {
     let now = Env::real().now();
     let mut budget = IoBudget::new(now);
-    (budget.limit, budget.load.write_rate, budget.reclaim_patience) = (Some((MB, now)), 40.0 * MB, Some(1000));
+    budget.limit = Some((MB, now));
+    budget.load.write_rate = 40.0 * MB;
+    budget.reclaim_patience = Some(1000);
     let rates = [999, 1].map(|bytes| {
         budget.note_commit(now, bytes, Duration::ZERO);
         budget.rate_of(Reclaim)
@@ -131,7 +137,8 @@ fn reclaiming_that_is_behind_gets_twice_the_rate_of_producers() {
 #[test]
 fn the_load_follows_the_producers_and_decays() {
     let began = Env::real().now();
-    let (mut budget, at) = (IoBudget::new(began), |ms| began + Duration::from_millis(ms));
+    let mut budget = IoBudget::new(began);
+    let at = |ms| began + Duration::from_millis(ms);
     (1..=300).for_each(|number| budget.note_commit(at(10 * number), 1_000_000, Duration::from_millis(10)));
     let load = budget.load(at(3000));
     assert!((99.0..101.0).contains(&(load.write_rate / MB)) && load.backlog_share > 0.9, "{load:?}");

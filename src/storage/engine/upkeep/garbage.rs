@@ -87,7 +87,9 @@ mod tests {
     fn verdict((dead, expires_ms): (u64, WallMillis), dead_bytes: u64, is_saturated: bool) -> Option<RewriteReason> {
         let changed_ms = NOW_MS - 10_000;
         let row = FileRow { stored: 100, live: 100 - dead, dead_since_ms: changed_ms, changed_ms, expires_ms };
-        let (rules, live_bytes, is_space_wanted) = (&UpkeepRules::default(), 1000, false);
+        let rules = &UpkeepRules::default();
+        let live_bytes = 1000;
+        let is_space_wanted = false;
         GarbageJudge { rules, now_ms: NOW_MS, file_bytes: 100, live_bytes, dead_bytes, is_saturated, is_space_wanted }
             .reason(&row)
     }

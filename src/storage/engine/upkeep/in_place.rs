@@ -38,8 +38,11 @@ impl InPlaceFiles {
         (file, shares, is_unsorted): (&UnsealedFile, &[LogShare], bool),
         lifetimes: &Lifetimes,
     ) -> Result<(), StorageFailure> {
-        let (now_ms, may_pack) = (work.env.wall_ms(), work.store.may_pack.load(Ordering::Relaxed));
-        let (mut blocks, mut ranges, mut expires_ms) = (Vec::new(), Vec::new(), 0);
+        let now_ms = work.env.wall_ms();
+        let may_pack = work.store.may_pack.load(Ordering::Relaxed);
+        let mut blocks = Vec::new();
+        let mut ranges = Vec::new();
+        let mut expires_ms = 0;
         for share in shares {
             let lifetime = lifetimes.get(&share.log()).unwrap_or(&Lifetime::UNKNOWN);
             let lifetime = lifetime.at_rate(work.write_rate_of(share.bytes, file.bytes));
@@ -87,7 +90,9 @@ fn runs_of_blocks(
     file: FileNumber,
     ids: Range<BatchId>,
 ) -> Result<Vec<Vec<SealedBlock>>, StorageFailure> {
-    let (mut runs, mut rows, mut is_open) = (Vec::<Vec<SealedBlock>>::new(), SealableRows::new(ids), false);
+    let mut runs = Vec::<Vec<SealedBlock>>::new();
+    let mut rows = SealableRows::new(ids);
+    let mut is_open = false;
     while let Some(batches) = rows.next(work, &|number| number == file)? {
         for Sealable { id, row, follows } in batches {
             let BatchRow::At(place, frame) = row else { continue };

@@ -50,7 +50,9 @@ pub(super) fn files_to_merge(
     if files.len() < files_min {
         return Ok(None);
     }
-    let (view, lifetimes, mut candidates) = (work.store.view()?, (work.rules.lifetimes)(), Vec::new());
+    let view = work.store.view()?;
+    let lifetimes = (work.rules.lifetimes)();
+    let mut candidates = Vec::new();
     for (&file, fragment) in files {
         let logs: Vec<_> = catalog::ranges_of(&*view, file)?.iter().map(|ids| log_of_id(ids.start)).collect();
         let lifetime = logs.iter().find_map(|log| lifetimes.get(log)).unwrap_or(&Lifetime::UNKNOWN);

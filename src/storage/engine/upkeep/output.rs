@@ -120,7 +120,8 @@ impl SealedOutput {
 
     fn push_batch(&mut self, work: &Work<'_>, id: BatchId, batch: &[u8], follows: bool) -> io::Result<()> {
         let writer = self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?;
-        let (frame, bytes_max) = (BatchFrame::of(id, batch), block_bytes_max(work));
+        let frame = BatchFrame::of(id, batch);
+        let bytes_max = block_bytes_max(work);
         let fits =
             writer.blocks.last().is_some_and(|last| u64::from(last.place.length) + batch.len() as u64 <= bytes_max);
         let joins = follows && fits && self.is_open && frame.is_some();

@@ -111,7 +111,8 @@ impl Placing<'_> {
     /// True for one topic in runs of 256 KiB, or 64 KiB with few logs; for a short retention and runs of 16 KiB; for
     /// consumed batches of one retention in runs of 8 KiB; and for runs of 4 KiB if arranging is off.
     fn is_sorting_needless(&self, shares: &[&LogShare]) -> bool {
-        let (mut topics, mut short_lived) = (BTreeMap::<KafkaUuid, u64>::new(), 0);
+        let mut topics = BTreeMap::<KafkaUuid, u64>::new();
+        let mut short_lived = 0;
         for share in shares {
             let lifetime = self.lifetime(share);
             *topics.entry(lifetime.topic).or_default() += share.bytes;

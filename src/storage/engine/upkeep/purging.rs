@@ -68,7 +68,9 @@ impl Purge {
     }
 
     fn files_with_dead_bytes(&self, work: &Work<'_>, ledger: &Ledger) -> Result<BTreeSet<FileNumber>, StorageFailure> {
-        let (lifetimes, view, mut files) = ((work.rules.lifetimes)(), work.store.view()?, BTreeSet::new());
+        let lifetimes = (work.rules.lifetimes)();
+        let view = work.store.view()?;
+        let mut files = BTreeSet::new();
         // A log that is not known was deleted, and may have been a replica of any topic.
         let is_foreign = |log| lifetimes.get(&log).is_some_and(|lifetime| !self.topics.contains(&lifetime.topic));
         for (file, row) in &ledger.garbage {

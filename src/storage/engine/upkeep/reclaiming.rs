@@ -25,7 +25,8 @@ pub(super) async fn apply_cuts(work: &mut Work<'_>, ledger: &mut Ledger) -> Resu
     work.store.is_reclaiming.fetch_or(any, Ordering::Relaxed);
     cuts.reverse();
     while !cuts.is_empty() {
-        let (mut edits, mut rows) = (Edits::default(), 0);
+        let mut edits = Edits::default();
+        let mut rows = 0;
         // Two cuts may meet one row, and the second has to see what the first has left of it.
         let mut left = None;
         while rows < STEP_ROWS
@@ -50,7 +51,9 @@ fn apply_cut(
     left: &mut Option<BlockRow>,
     edits: &mut Edits,
 ) -> Result<(usize, BatchId), StorageFailure> {
-    let (mut rows, mut blocks, mut end) = (Vec::new(), 0, cut.end);
+    let mut rows = Vec::new();
+    let mut blocks = 0;
+    let mut end = cut.end;
     visit_block_rows(&*work.store.view()?, cut, &mut |row| {
         let row = left.take_if(|left| left.ids().end == row.ids().end).unwrap_or(row);
         blocks += row.blocks().len();
@@ -82,7 +85,8 @@ pub(super) fn visit_rows_of(
     file: FileNumber,
     visit: &mut dyn FnMut(&Range<BatchId>, BlockRow),
 ) -> Result<(), StorageFailure> {
-    let (view, mut rows) = (work.store.view()?, 0);
+    let view = work.store.view()?;
+    let mut rows = 0;
     for ids in catalog::ranges_of(&*view, file)? {
         visit_block_rows(&*view, &ids, &mut |row| {
             rows += 1;

@@ -33,7 +33,9 @@ pub(super) async fn replace_damaged(
     ledger: &mut Ledger,
     has_cut: bool,
 ) -> Result<Replaceable, StorageFailure> {
-    let (damage, mut replaceable, mut located) = (work.store.files.damage(), Replaceable::default(), 0);
+    let damage = work.store.files.damage();
+    let mut replaceable = Replaceable::default();
+    let mut located = 0;
     for (file, known) in damage.all() {
         let batches = match known {
             None if located == LOCATED_FILES_MAX => continue,
@@ -87,7 +89,8 @@ async fn locate(
             sources.extend(batches.into_iter().map(|batch| BatchSource::Batch(batch.id, batch.row)));
         }
     }
-    let (mut inspector, mut damaged) = (Inspector::new(work.store), Vec::new());
+    let mut inspector = Inspector::new(work.store);
+    let mut damaged = Vec::new();
     for source in sources {
         // A block whose row has changed is under a cut, and what is left of it has to be looked at again.
         let batches = inspector.confirmed(&source)?;
@@ -105,7 +108,8 @@ fn still_in(
     file: FileNumber,
     ranges: Vec<Range<BatchId>>,
 ) -> Result<Vec<Range<BatchId>>, StorageFailure> {
-    let (mut inspector, mut left) = (Inspector::new(work.store), Vec::new());
+    let mut inspector = Inspector::new(work.store);
+    let mut left = Vec::new();
     for ids in ranges {
         let sources = locate_all(&*work.store.view()?, ids.clone())?;
         for source in sources.iter().filter(|source| source.place().is_some_and(|place| place.file == file)) {

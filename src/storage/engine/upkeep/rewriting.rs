@@ -88,13 +88,16 @@ pub(super) fn is_read_whole(ledger: &Ledger, file: FileNumber, row: &FileRow) ->
 /// The blocks of the files by log, and the files' rows with their counts corrected: one that is too high would never
 /// reach zero.
 fn count(work: &Work<'_>, files: &[FileNumber]) -> Result<(BTreeMap<LogNumber, LogRanges>, Edits), StorageFailure> {
-    let (mut logs, mut counted) = (BTreeMap::<LogNumber, LogRanges>::new(), Edits::default());
+    let mut logs = BTreeMap::<LogNumber, LogRanges>::new();
+    let mut counted = Edits::default();
     for file in files {
         let mut live = 0;
         visit_rows_of(work, *file, &mut |listed, row| {
-            let (log, bytes) = (logs.entry(log_of_id(listed.start)).or_default(), row.live_bytes());
+            let log = logs.entry(log_of_id(listed.start)).or_default();
+            let bytes = row.live_bytes();
             log.ranges.extend((log.ranges.last() != Some(listed)).then(|| listed.clone()));
-            (log.bytes, live) = (log.bytes + bytes, live + bytes);
+            log.bytes = log.bytes + bytes;
+            live = live + bytes;
         })?;
         counted.file(work, *file)?.live = live;
     }
@@ -143,7 +146,8 @@ impl FileRewrite<'_> {
 
 /// The first rows in `ids`, whose start is moved behind them.
 fn next_rows(work: &Work<'_>, ids: &mut Range<BatchId>) -> Result<Vec<BlockRow>, StorageFailure> {
-    let (mut rows, mut blocks) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut blocks = 0;
     visit_block_rows(&*work.store.view()?, ids, &mut |row| {
         blocks += row.blocks().len();
         rows.push(row);
@@ -172,7 +176,8 @@ fn is_empty(work: &Work<'_>, gap: Range<BatchId>) -> Result<bool, StorageFailure
     if gap.is_empty() || sabotage::on_in_repair(RepairSabotage::MergedOverGap) {
         return Ok(true);
     }
-    let (view, mut is_empty) = (work.store.view()?, true);
+    let view = work.store.view()?;
+    let mut is_empty = true;
     let mut found = || {
         is_empty = false;
         false

@@ -73,7 +73,8 @@ impl Upkeep {
         work: &mut Work<'_>,
         unsorted_bytes: &AtomicU64,
     ) -> Result<bool, StorageFailure> {
-        let (may_arrange, scheduler) = (work.rules.may_arrange, work.store.files.scheduler());
+        let may_arrange = work.rules.may_arrange;
+        let scheduler = work.store.files.scheduler();
         let publish = |ledger: &Ledger| {
             let live = ledger.unsorted.values().filter(|_| may_arrange).map(|row| row.live);
             unsorted_bytes.store(live.sum(), Ordering::Relaxed);
@@ -108,7 +109,8 @@ impl UpkeepSchedule {
         // On a full disk no cut can be applied until this has made room.
         delete_dead_files(work, ledger).await?;
         if apply_cuts(work, ledger).await? {
-            (self.sealing.is_suspect, ledger.has_cut) = (true, true);
+            self.sealing.is_suspect = true;
+            ledger.has_cut = true;
         }
         delete_dead_files(work, ledger).await?;
         self.replace_damaged(work, ledger).await?;
@@ -159,12 +161,16 @@ impl UpkeepSchedule {
     /// Adds to the allowance, and keeps as many spares as the lane needs until more files are sealed.
     fn follow_load(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
         SealingSchedule::instruct_lane(work);
-        let (now, appended, file_bytes) = (work.env.now(), work.store.appended_bytes(), work.file_bytes());
+        let now = work.env.now();
+        let appended = work.store.appended_bytes();
+        let file_bytes = work.file_bytes();
         let (then, before) = *self.load.get_or_insert((now, appended));
-        let (elapsed, delay) = ((now - then).as_secs_f64(), work.rules.seal_delay.as_secs_f64().max(1.0));
+        let elapsed = (now - then).as_secs_f64();
+        let delay = work.rules.seal_delay.as_secs_f64().max(1.0);
         if elapsed >= delay / 6.0 {
             let earned = (appended - before) / ALLOWANCE_SHARE + (elapsed / 3600.0 * file_bytes as f64) as u64;
-            (self.spent, self.load) = (self.spent.saturating_sub(earned), Some((now, appended)));
+            self.spent = self.spent.saturating_sub(earned);
+            self.load = Some((now, appended));
             let per_delay = ((appended - before) as f64 / elapsed * delay) as u64;
             ledger.spares_wanted = if per_delay < file_bytes / 8 { 0 } else { (per_delay / file_bytes + 2) as usize };
         }
@@ -214,7 +220,9 @@ impl UpkeepSchedule {
             let late_since = (reason == Some(RewriteReason::Late)).then_some(row.dead_since_ms);
             (reason, late_since, 1000 * row.live / row.stored.max(1), row.live)
         });
-        let (mut files, mut bytes, job_bytes) = (Vec::new(), 0, job_bytes_max(work));
+        let mut files = Vec::new();
+        let mut bytes = 0;
+        let job_bytes = job_bytes_max(work);
         for (file, row) in due {
             let reason = if is_purged(file) { Some(RewriteReason::Needed) } else { judge.reason(row) };
             let is_chosen = match reason {
@@ -253,7 +261,8 @@ impl UpkeepSchedule {
             return Ok(Vec::new());
         }
         let has_room = is_idle && !work.is_saturated() && !work.has_busy_readers();
-        let (now, quiet) = (work.env.now(), work.rules.seal_delay.max(QUIET_MIN));
+        let now = work.env.now();
+        let quiet = work.rules.seal_delay.max(QUIET_MIN);
         let bytes_max = if work.is_saturated() { work.file_bytes() / 4 } else { job_bytes_max(work) };
         if std::mem::take(&mut ledger.has_new_fragments) {
             self.last_fragment = Some(now);
@@ -312,7 +321,9 @@ fn job_bytes_max(work: &Work<'_>) -> u64 {
 
 /// The newest files that wait to be sorted: they live longest. Beside producers, those that expire soon are left out.
 fn files_to_sort(work: &Work<'_>, ledger: &Ledger, is_allowed: &dyn Fn(FileNumber) -> bool) -> Vec<FileNumber> {
-    let (now_ms, is_busy, mut left) = (work.env.wall_ms(), work.is_busy(), job_bytes_max(work));
+    let now_ms = work.env.wall_ms();
+    let is_busy = work.is_busy();
+    let mut left = job_bytes_max(work);
     let unsorted = ledger.unsorted.iter().rev().filter(|(file, _)| is_allowed(**file));
     let fitting = unsorted.filter(|(_, row)| !(is_busy && expires_soon(row, now_ms))).map_while(|(file, row)| {
         // The last commit of a file goes beyond its size.

@@ -56,7 +56,8 @@ pub(super) async fn seal_files(
         }
     }
     work.store.held.set_skipped(window.logs_that_stay());
-    let (mut in_place, mut copied) = (InPlaceFiles::default(), Vec::new());
+    let mut in_place = InPlaceFiles::default();
+    let mut copied = Vec::new();
     for SealingFile { file, shares, placement } in window.files.values() {
         match placement {
             FilePlacement::Copied { .. } => copied.push(*file),
@@ -129,7 +130,8 @@ impl SealingWindow {
         let mut logs = BTreeMap::new();
         for share in self.files.values().flat_map(|file| file.shares.iter().filter(|it| is_wanted(file, it.log()))) {
             let (ids, bytes) = logs.entry(share.log()).or_insert((share.ids.clone(), 0));
-            (*ids, *bytes) = (ids.start.min(share.ids.start)..ids.end.max(share.ids.end), *bytes + share.bytes);
+            *ids = ids.start.min(share.ids.start)..ids.end.max(share.ids.end);
+            *bytes = *bytes + share.bytes;
         }
         logs
     }
@@ -142,7 +144,8 @@ impl SealingWindow {
         mut sources: CopySources,
         is_needed: bool,
     ) -> Result<bool, StorageFailure> {
-        let (logs, mut output) = (self.logs(SealingFile::is_copied), SealedOutput::default());
+        let logs = self.logs(SealingFile::is_copied);
+        let mut output = SealedOutput::default();
         let whole: Vec<_> = self.files.values().filter(|file| file.is_copied_whole()).collect();
         // A small remainder is copied in any case, so it does not decide.
         let is_optional = |it: &&SealingFile| it.placement == FilePlacement::Copied { may_stay: true };
@@ -239,11 +242,13 @@ pub(super) async fn seal_rows(
     ledger: &mut Ledger,
     shares: &mut Vec<LogShare>,
 ) -> Result<bool, StorageFailure> {
-    let (lifetimes, mut left) = ((work.rules.lifetimes)(), work.window_bytes());
+    let lifetimes = (work.rules.lifetimes)();
+    let mut left = work.window_bytes();
     let mut bytes = 0;
     let count = 1 + shares.iter().take_while(|share| (bytes += share.bytes, bytes < left).1).count();
     let first = shares.first().map_or(0, |share| share.ids.start);
-    let (mut output, mut sources) = (SealedOutput::default(), CopySources::default());
+    let mut output = SealedOutput::default();
+    let mut sources = CopySources::default();
     let logs = shares.iter().take(count).map(|share| (log_of_id(share.ids.start), share.bytes));
     for (group, log, lifetime) in in_order(work, &lifetimes, logs) {
         let index = shares.partition_point(|share| log_of_id(share.ids.start) < log);

@@ -65,13 +65,15 @@ impl SealingSchedule {
         if self.is_suspect && may_survey {
             self.find_deleted(work, ledger).await?;
         }
-        let (class, mut windows) = (work.class, 0);
+        let class = work.class;
+        let mut windows = 0;
         while let Some(trigger) = self.due(work, ledger, is_purged)
             && self.seal(work, ledger, trigger).await?
         {
             let oldest = work.store.values.backlog().0;
             self.has_remainder = oldest.is_some_and(|it| work.burst_ended().is_none_or(|ended| it.begun < ended));
-            (work.class, windows) = (class, windows + 1);
+            work.class = class;
+            windows = windows + 1;
             // Sealing in place is quick, and catches up with what has arrived during a slow rewrite.
             if windows == WINDOWS_MAX || trigger != SealingTrigger::Closed || !work.is_saturated() {
                 break;
@@ -87,12 +89,15 @@ impl SealingSchedule {
 
     /// After a failure, cuts may have been applied, and the files of the survey may be half sealed.
     pub(super) fn forget_survey(&mut self) {
-        (self.is_suspect, self.holdings) = (true, Holdings::default());
+        self.is_suspect = true;
+        self.holdings = Holdings::default();
     }
 
     /// Tells the lane what to hold, and whether it has bandwidth to spare.
     pub(super) fn instruct_lane(work: &Work<'_>) {
-        let (store, is_saturated, is_busy) = (work.store, work.is_saturated(), work.is_busy());
+        let store = work.store;
+        let is_saturated = work.is_saturated();
+        let is_busy = work.is_busy();
         let is_stale = store.values.backlog().0.is_some_and(|oldest| work.env.now() >= oldest.begun + HELD_TIME_MAX);
         // On a saturated disk, only the logs that are copied out of the files are held.
         let holds = work.sorts_from_memory() || (is_saturated && work.seals_early());
@@ -110,11 +115,13 @@ impl SealingSchedule {
 
     /// Deletes the unsealed files without live batches, and plans the sealing of those with deleted ones.
     async fn find_deleted(&mut self, work: &mut Work<'_>, ledger: &Ledger) -> Result<(), StorageFailure> {
-        let (begun, files) = (work.env.now(), work.store.values.unsealed());
+        let begun = work.env.now();
+        let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(()) };
         self.holdings = survey(work, last.end()).await?;
         let now = work.env.now();
-        (self.is_suspect, self.next_survey) = (false, Some(now + (now - begun) * SURVEY_SHARE));
+        self.is_suspect = false;
+        self.next_survey = Some(now + (now - begun) * SURVEY_SHARE);
         let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
         let (dead, mut kept): (Vec<_>, Vec<_>) = closed.iter().copied().partition(|file| live(file) == 0);
         kept.push(*last);
@@ -137,7 +144,8 @@ impl SealingSchedule {
 
     fn due(&mut self, work: &Work<'_>, ledger: &Ledger, is_purged: bool) -> Option<SealingTrigger> {
         let (Some(oldest), bytes) = work.store.values.backlog() else { return None };
-        let (now, active) = (work.env.now(), work.store.values.end().file);
+        let now = work.env.now();
+        let active = work.store.values.end().file;
         self.erasure = self.erasure.filter(|(last, _)| oldest.number <= *last);
         let is_old = now >= oldest.begun + work.rules.seal_delay;
         let has_batches = bytes > oldest.bytes || oldest.values_bytes != Some(0);
@@ -179,7 +187,8 @@ impl SealingSchedule {
         let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(false) };
         if apply_cuts(work, ledger).await? {
-            (self.is_suspect, ledger.has_cut) = (true, true);
+            self.is_suspect = true;
+            ledger.has_cut = true;
         }
         let needs_oldest = trigger != SealingTrigger::Closed && !is_last_wanted;
         let needed_end = match seals_rows {
@@ -214,7 +223,9 @@ impl SealingSchedule {
     fn window(&self, work: &Work<'_>, ledger: &Ledger, closed: &[UnsealedFile]) -> Vec<UnsealedFile> {
         let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
         let surveyed = closed.iter().take_while(|file| file.number < self.holdings.shares_end);
-        let (mut taken, mut bytes, mut logs) = (Vec::new(), 0, 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
+        let mut logs = 0;
         for file in surveyed.take_while(|file| ledger.sealing.is_converted || file.values_bytes.is_none()) {
             logs = self.holdings.shares.get(&file.number).map_or(0, Vec::len).max(logs);
             // Filling and freeing much of the page cache stalls commits.

@@ -73,12 +73,14 @@ fn next_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<Vec<(BatchI
 /// Surveys the batches that were written before `end`. Shares are listed for closed files only.
 pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holdings, StorageFailure> {
     let mut found = Holdings { shares_end: end.file, ..Holdings::default() };
-    let (mut ids, mut count) = (0..ID_END, 0);
+    let mut ids = 0..ID_END;
+    let mut count = 0;
     while !ids.is_empty() {
         let rows = next_rows(&*work.store.view()?, &mut ids)?;
         work.note_rows(rows.len());
         for (id, row) in rows {
-            let (file, at) = (file_of(&row), row.place().map_or(0, |place| place.at));
+            let file = file_of(&row);
+            let at = row.place().map_or(0, |place| place.at);
             if (Position { file, at }) < end {
                 *found.live.entry(file).or_default() += row.bytes().max(1);
             }
@@ -91,8 +93,10 @@ pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holding
                 count += 1;
             }
             if let Some(share) = shares.last_mut() {
-                (share.runs, share.bytes) = (share.runs + u64::from(share.end != at), share.bytes + row.bytes());
-                (share.ids.end, share.end) = (id + 1, at + row.bytes());
+                share.runs = share.runs + u64::from(share.end != at);
+                share.bytes = share.bytes + row.bytes();
+                share.ids.end = id + 1;
+                share.end = at + row.bytes();
                 share.is_framed &= row.frame().is_some();
             }
         }
@@ -100,7 +104,8 @@ pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holding
             && found.shares.len() > 2
             && let Some((file, shares)) = found.shares.pop_last()
         {
-            (found.shares_end, count) = (file, count - shares.len());
+            found.shares_end = file;
+            count = count - shares.len();
         }
         work.end_step().await?;
     }
@@ -133,7 +138,8 @@ impl SealableRows {
         let rows = next_rows(&*view, &mut self.ids)?;
         work.note_rows(rows.len());
         // The start of the first block behind the previous batch, once it was looked up.
-        let (mut found, mut next_block) = (Vec::with_capacity(rows.len()), None);
+        let mut found = Vec::with_capacity(rows.len());
+        let mut next_block = None;
         for (id, row) in rows {
             let Some(previous) = std::mem::replace(&mut self.previous, wanted(file_of(&row)).then_some(id)) else {
                 found.extend(self.previous.map(|_| Sealable { id, row, follows: false }));

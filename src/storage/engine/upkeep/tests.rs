@@ -93,7 +93,8 @@ impl Rig {
     }
 
     fn blocks(&self, log: LogNumber) -> Vec<SealedBlock> {
-        let (mut blocks, ids) = (Vec::new(), batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0));
+        let mut blocks = Vec::new();
+        let ids = batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0);
         visit_blocks(&*self.engine.0.store.view().unwrap(), &ids, |block| (blocks.push(block), true).1).unwrap();
         blocks
     }
@@ -186,10 +187,11 @@ async fn an_optional_rewrite_that_gives_way_does_not_extend_the_longest_delay() 
     rig.delete(0..10, 1).await;
     rig.wait(1).await;
     rig.env.sleep(rules().seal_delay).await;
-    let (before, burst) = (rig.engine.figures(), async {
+    let before = rig.engine.figures();
+    let burst = async {
         rig.env.sleep(Duration::from_millis(15)).await;
         rig.append(50..51, 0..1, 2 * FILE_BYTES as usize).await;
-    });
+    };
     tokio::join!(rig.engine.keep_up(rules()), burst).0.unwrap();
     assert!(rig.engine.figures().dead_bytes > before.dead_bytes, "the rewrite has copied only a part of the file");
     while rig.engine.keep_up(UpkeepRules { reclaim_delay_max: rules().seal_delay, ..rules() }).await.unwrap() {}
@@ -198,7 +200,8 @@ async fn an_optional_rewrite_that_gives_way_does_not_extend_the_longest_delay() 
 
 #[tokio::test]
 async fn any_changed_byte_of_a_sealed_file_is_found() {
-    let (root, env) = (tempfile::tempdir().unwrap(), Env::real());
+    let root = tempfile::tempdir().unwrap();
+    let env = Env::real();
     let rig = Rig { engine: Engine::open(&env, root.path(), &options()).unwrap(), env };
     rig.append(0..2, 0..5, 30).await;
     assert!(crate::engine::tests::seal_all(&rig.engine));
@@ -229,7 +232,8 @@ async fn any_changed_byte_of_a_sealed_file_is_found() {
 #[tokio::test]
 async fn consumers_of_large_blocks_read_each_batch_once_and_in_order() {
     const BATCHES: i64 = 600;
-    let (root, env) = (tempfile::tempdir().unwrap(), Env::real());
+    let root = tempfile::tempdir().unwrap();
+    let env = Env::real();
     let options = EngineOptions { value_file_bytes_max: 8 << 20, read_cache_bytes: 8 << 20, ..options() };
     let rig = Rig { engine: Engine::open(&env, root.path(), &options).unwrap(), env };
     rig.append(0..5, 0..BATCHES, 9000).await;
@@ -238,7 +242,8 @@ async fn consumers_of_large_blocks_read_each_batch_once_and_in_order() {
         for (log, bytes_max) in [(0, 1 << 20), (1, 100_000), (4, 3 << 20)] {
             let mut next = 0;
             while next < BATCHES {
-                let (range, mut bytes) = ((keys::batch(log, 0), keys::batches_end(log)), 0);
+                let range = (keys::batch(log, 0), keys::batches_end(log));
+                let mut bytes = 0;
                 let read = rig.engine.batches_from_floor(range, keys::batch(log, next), bytes_max, &mut |_, found| {
                     assert!(found == batch(next, 9000), "offset {next} of log {log}");
                     bytes += found.len();
@@ -254,7 +259,8 @@ async fn consumers_of_large_blocks_read_each_batch_once_and_in_order() {
 
 /// An engine that keeps spares.
 async fn with_spares() -> (Rig, MemoryDisk) {
-    let (env, disk) = (Env::simulated(1, 0, MemoryNetwork::new().host("rig")), MemoryDisk::new());
+    let env = Env::simulated(1, 0, MemoryNetwork::new().host("rig"));
+    let disk = MemoryDisk::new();
     let rig = Rig { engine: Engine::in_memory(&env, &disk, &EngineOptions { preallocate: true, ..options() }), env };
     rig.wait(1).await;
     (rig, disk)
@@ -262,7 +268,8 @@ async fn with_spares() -> (Rig, MemoryDisk) {
 
 /// Begins log 1 with a planted value.
 async fn plant(rig: &Rig) {
-    let (mut write, mut secret) = (Write::new(), BatchBuilder::new(0));
+    let mut write = Write::new();
+    let mut secret = BatchBuilder::new(0);
     secret.push(0, None, Some(b"planted"), &[]);
     write.put_checked(keys::batch(1, 0), secret.build());
     rig.engine.write(write).await.unwrap();

@@ -91,7 +91,8 @@ pub(super) struct Edits {
 impl Ledger {
     /// Reads the rows of the files, and finds the value files that are not sealed.
     pub(super) fn load(work: &Work<'_>) -> Result<Ledger, StorageFailure> {
-        let (view, sealing) = (work.store.view()?, *work.store.first_sealing.lock());
+        let view = work.store.view()?;
+        let sealing = *work.store.first_sealing.lock();
         let mut ledger = Ledger {
             sealing,
             garbage: BTreeMap::new(),
@@ -119,7 +120,8 @@ impl Ledger {
         })?;
         work.store.values.find_unsealed(&|file| rows.contains_key(&file)).map_err(io_failed("value log"))?;
         let mut figures = work.figures.lock();
-        (figures.files, figures.dead_bytes) = (rows.len() as u64, ledger.garbage.values().map(FileRow::dead).sum());
+        figures.files = rows.len() as u64;
+        figures.dead_bytes = ledger.garbage.values().map(FileRow::dead).sum();
         Ok(ledger)
     }
 
@@ -135,7 +137,8 @@ impl Ledger {
 
     /// Takes over a file's committed row, or its deletion. Returns the dead bytes that it had, and those that it has.
     fn update(&mut self, file: FileNumber, row: Option<FileRow>) -> (u64, u64) {
-        let (before, after) = (self.garbage.remove(&file), row.filter(FileRow::has_garbage));
+        let before = self.garbage.remove(&file);
+        let after = row.filter(FileRow::has_garbage);
         self.garbage.extend(after.map(|row| (file, row)));
         match row.filter(|row| row.live > 0) {
             Some(row) => _ = self.unsorted.entry(file).and_modify(|known| *known = row),

@@ -73,7 +73,11 @@ mod tests {
 
     /// How many groups of these sizes extend their file, and how many bytes of zeros are written.
     fn check(sizes: impl IntoIterator<Item = u64>, file_bytes_max: u64) -> (usize, u64) {
-        let (mut prepared, mut at, mut length, mut enlarging, mut zeroed) = (Preallocation::default(), 16, 0, 0, 0);
+        let mut prepared = Preallocation::default();
+        let mut at = 16;
+        let mut length = 0;
+        let mut enlarging = 0;
+        let mut zeroed = 0;
         for size in sizes {
             at += size;
             enlarging += usize::from(at > length);
@@ -83,7 +87,8 @@ mod tests {
                 assert_eq!(zeros.start, length, "right behind all that was written");
                 assert!(zeros.end % BLOCK as u64 == 0 && zeros.end < file_bytes_max + BLOCK as u64);
                 assert!(zeros.end - zeros.start <= 1 << 20);
-                (length, zeroed) = (zeros.end, zeroed + zeros.end - zeros.start);
+                length = zeros.end;
+                zeroed = zeroed + zeros.end - zeros.start;
             }
         }
         (enlarging, zeroed)

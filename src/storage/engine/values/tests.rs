@@ -207,7 +207,8 @@ fn zeros_ahead_of_small_groups_survive_a_kill_and_go_at_the_end_of_a_file() {
         write(&log, 30);
         assert_eq!(beyond(log.end().at), 0, "without syncs there is nothing to save");
         let (log, _) = try_open(root.path(), None, direct).unwrap();
-        let (rows, end) = (write(&log, 10), log.end());
+        let rows = write(&log, 10);
+        let end = log.end();
         assert!(beyond(end.at) > 0);
         drop(log);
 
@@ -232,14 +233,18 @@ fn zeros_ahead_of_small_groups_survive_a_kill_and_go_at_the_end_of_a_file() {
 fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
     const BYTES: u64 = 5 << 20;
     for case in 0..6 {
-        let (has_backup, has_reader, as_spare) = (case % 3 == 1, case % 3 == 2, case >= 3);
-        let (root, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let has_backup = case % 3 == 1;
+        let has_reader = case % 3 == 2;
+        let as_spare = case >= 3;
+        let root = tempfile::tempdir().unwrap();
+        let backup = tempfile::tempdir().unwrap();
         let folder = root.path().join("values");
         fs::create_dir(&folder).unwrap();
         let (log, _) = open(&folder, None);
         log.append(&[Bytes::from(vec![7; BYTES as usize])], &[]);
         log.append(&[], &[]);
-        let (watched, is_used) = (File::open(path(&folder)).unwrap(), has_backup || has_reader);
+        let watched = File::open(path(&folder)).unwrap();
+        let is_used = has_backup || has_reader;
         if has_backup {
             fs::hard_link(path(&folder), backup.path().join("link")).unwrap();
         }

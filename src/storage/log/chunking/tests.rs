@@ -13,14 +13,16 @@ use ottla_records::{BatchBuilder, Checked};
 /// A log of batches with two records of `bytes` bytes each. The timestamp of a batch is its number.
 async fn log_of(batches: i64, bytes: usize) -> PartitionLog {
     let engine = Engine::in_memory(&Env::real(), &MemoryDisk::new(), &EngineOptions::default());
-    let (tail, reserve) = (Arc::new(TailCache::new(0)), Arc::new(Reserve::new(0)));
+    let tail = Arc::new(TailCache::new(0));
+    let reserve = Arc::new(Reserve::new(0));
     let home = Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve });
     let id = TopicIdPartition { topic: KafkaUuid(1), partition: 0 };
     let mut log = PartitionLog::create(home, 1, id, &mut Write::new());
     for number in 0..batches {
         let mut builder = BatchBuilder::new(number);
         (0..2).for_each(|_| builder.push(number, None, Some(&vec![0; bytes]), &[]));
-        let (batch, origin) = (builder.build(), AppendOrigin::Coordinator);
+        let batch = builder.build();
+        let origin = AppendOrigin::Coordinator;
         let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
         let incoming = Incoming { batch, checked, now_ms: 0, epoch: 0, chunk_ms_max: i64::MAX, origin };
         log.append_leader(incoming, 0, |_| {}).unwrap();

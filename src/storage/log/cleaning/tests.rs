@@ -42,7 +42,8 @@ struct Rig {
 
 fn home(root: &Path, tail_bytes: usize) -> Arc<LogHome> {
     let engine = Engine::open(&Env::real(), root, &OPTIONS).unwrap();
-    let (tail, reserve) = (Arc::new(TailCache::new(tail_bytes)), Arc::new(Reserve::new(0)));
+    let tail = Arc::new(TailCache::new(tail_bytes));
+    let reserve = Arc::new(Reserve::new(0));
     Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve })
 }
 
@@ -79,7 +80,8 @@ impl Rig {
 
     /// Appends a batch and waits until it is on disk. Every batch closes the chunk before it.
     fn append(&mut self, batch: bytes::Bytes) -> Offset {
-        let (checked, origin) = (Checked::as_is(BatchHeader::parse(&batch).unwrap()), AppendOrigin::Client);
+        let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
+        let origin = AppendOrigin::Client;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch: 0, chunk_ms_max: 0, origin };
         let (told, outcome) = mpsc::channel();
         let end = self.log.log_end();
@@ -257,7 +259,8 @@ fn run(steps: Vec<Step>, tail_bytes: usize) {
         for (offset, record) in &by_offset {
             assert_eq!(model.get(offset), Some(record), "nothing is read that was not written");
         }
-        let (all, seen) = (last_of_each(model.range(start..)), last_of_each(by_offset.iter()));
+        let all = last_of_each(model.range(start..));
+        let seen = last_of_each(by_offset.iter());
         assert_eq!(all, seen, "the last of each key stays, whatever a pass did");
         let once = last_of_each(model.range(..cleaned_to));
         for offset in start..rig.log.log_end() {

@@ -56,7 +56,8 @@ impl Place {
 }
 
 fn home(engine: &Engine) -> Arc<LogHome> {
-    let (tail, reserve) = (Arc::new(TailCache::new(4096)), Arc::new(Reserve::new(0)));
+    let tail = Arc::new(TailCache::new(4096));
+    let reserve = Arc::new(Reserve::new(0));
     Arc::new(LogHome { directory: KafkaUuid(1), engine: engine.clone(), tail, reserve })
 }
 
@@ -85,7 +86,8 @@ impl Rig {
     }
 
     async fn lead(&mut self, epoch: LeaderEpoch, batch: Bytes) {
-        let (checked, origin) = (Checked::as_is(BatchHeader::parse(&batch).unwrap()), AppendOrigin::Client);
+        let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
+        let origin = AppendOrigin::Client;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch, chunk_ms_max: 3, origin };
         let (done, outcome) = told();
         self.log.append_leader(incoming, 0, done).unwrap();
@@ -177,7 +179,8 @@ impl Model {
         };
         rig.engine.scan(Family::Batches, range, &mut keep).unwrap();
         assert_eq!(stored, self.batches.iter().map(|(_, batch)| batch.clone()).collect::<Vec<_>>());
-        let (mut producers, mut aborted) = (Producers::new(), Vec::new());
+        let mut producers = Producers::new();
+        let mut aborted = Vec::new();
         for (header, batch) in &self.batches {
             aborted.extend(producers.note_stored(header, EndMarker::read(batch).unwrap(), 0));
         }
@@ -426,8 +429,8 @@ async fn producers_have_the_timestamp_of_their_last_batch_on_every_replica() {
     let mut builder = BatchBuilder::new(41).producer(7, 0, 0);
     (41..43).for_each(|timestamp| builder.push(timestamp, None, Some(b"v"), &[]));
     let sent = builder.build();
-    let (mut leader, mut follower) =
-        (Rig::new(Place::Memory(MemoryDisk::new())).await, Rig::new(Place::Memory(MemoryDisk::new())).await);
+    let mut leader = Rig::new(Place::Memory(MemoryDisk::new())).await;
+    let mut follower = Rig::new(Place::Memory(MemoryDisk::new())).await;
     leader.lead(1, sent.clone()).await;
     follower.follow(1, vec![ottla_records::stamp(sent, 0, 1, Timestamps::Keep)]).await;
     for rig in [leader, follower] {

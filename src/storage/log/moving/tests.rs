@@ -13,7 +13,8 @@ fn epochs(entries: &[(i32, Offset)]) -> Epochs {
 type Side<'a> = (Offset, Offset, &'a [(i32, Offset)]);
 
 fn next(log: Side<'_>, copy: Side<'_>) -> CopyStep {
-    let (log_epochs, copy_epochs) = (epochs(log.2), epochs(copy.2));
+    let log_epochs = epochs(log.2);
+    let copy_epochs = epochs(copy.2);
     let log = Extent { start: log.0, end: log.1, epochs: &log_epochs };
     next_step(log, Extent { start: copy.0, end: copy.1, epochs: &copy_epochs })
 }

@@ -20,7 +20,8 @@ const OPTIONS: EngineOptions =
 /// A log whose last `tail_bytes` are kept in memory.
 fn log_in(root: &Path, tail_bytes: usize) -> (Engine, PartitionLog) {
     let engine = Engine::open(&Env::real(), root, &OPTIONS).unwrap();
-    let (tail, reserve) = (Arc::new(TailCache::new(tail_bytes)), Arc::new(Reserve::new(0)));
+    let tail = Arc::new(TailCache::new(tail_bytes));
+    let reserve = Arc::new(Reserve::new(0));
     let home = Arc::new(LogHome { directory: KafkaUuid(1), engine: engine.clone(), tail, reserve });
     let mut write = Write::new();
     let id = TopicIdPartition { topic: KafkaUuid(1), partition: 0 };
@@ -35,7 +36,8 @@ fn append(log: &mut PartitionLog, bytes: usize, epoch: LeaderEpoch) {
     builder.push(1000, Some(b"key"), Some(&vec![b'v'; bytes]), &[]);
     let batch = builder.build();
     let header = BatchHeader::parse(&batch).unwrap();
-    let (checked, origin) = (Checked::as_is(header), AppendOrigin::Client);
+    let checked = Checked::as_is(header);
+    let origin = AppendOrigin::Client;
     let incoming = Incoming { batch, checked, now_ms: 0, epoch, chunk_ms_max: i64::MAX, origin };
     let (told, outcome) = mpsc::channel();
     log.append_leader(incoming, 0, move |fate| told.send(fate).unwrap()).unwrap();

@@ -19,9 +19,11 @@ const SEARCH_BYTES: u64 = 64 << 20;
 impl LogSnapshot {
     /// The markers of the transactions that end in `extent`, and an empty batch that moves readers past it. Blocking.
     pub fn placeholders(&self, extent: &DamagedExtent, now_ms: WallMillis) -> Result<Vec<Bytes>, String> {
-        let (live, mut batches) = (self.live_part(extent), BTreeMap::new());
+        let live = self.live_part(extent);
+        let mut batches = BTreeMap::new();
         let marker = |committed, id, epoch| EndMarker { committed, coordinator_epoch: 0 }.batch(id, epoch, now_ms);
-        let (mut epochs, mut committed) = (BTreeMap::new(), BTreeMap::new());
+        let mut epochs = BTreeMap::new();
+        let mut committed = BTreeMap::new();
         self.visit_transactional(self.search_start(live.start), live.start, u64::MAX, &mut |header, _| {
             epochs.insert(header.producer_id, header.producer_epoch);
             match header.is_control() {
@@ -68,10 +70,12 @@ impl LogSnapshot {
 
     /// The first offset of a chunk that is about [`SEARCH_BYTES`] before `offset`.
     fn search_start(&self, offset: Offset) -> Offset {
-        let (mut start, mut bytes) = (offset, 0);
+        let mut start = offset;
+        let mut bytes = 0;
         for (count, chunk) in self.chunks.iter().rev().filter(|chunk| chunk.base_offset < offset).enumerate() {
             // The first chunk may begin just before the offset.
-            (start, bytes) = (chunk.base_offset, bytes + if count == 0 { 0 } else { chunk.bytes });
+            start = chunk.base_offset;
+            bytes = bytes + if count == 0 { 0 } else { chunk.bytes };
             if bytes >= SEARCH_BYTES {
                 break;
             }

@@ -30,14 +30,17 @@ async fn damaged_log() -> (PartitionLog, DamagedExtent) {
         preallocate: false,
         read_cache_bytes: 0,
     };
-    let (disk, id) = (MemoryDisk::new(), TopicIdPartition { topic: KafkaUuid(1), partition: 0 });
-    let (tail, reserve) = (Arc::new(TailCache::new(0)), Arc::new(Reserve::new(0)));
+    let disk = MemoryDisk::new();
+    let id = TopicIdPartition { topic: KafkaUuid(1), partition: 0 };
+    let tail = Arc::new(TailCache::new(0));
+    let reserve = Arc::new(Reserve::new(0));
     let engine = Engine::in_memory(&Env::real(), &disk, &options);
     let home = Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve });
     let mut log = PartitionLog::create(home, 1, id, &mut Write::new());
     for _ in 0..10 {
         let batch = batch(0, 2, EPOCH);
-        let (checked, origin) = (Checked::as_is(BatchHeader::parse(&batch).unwrap()), AppendOrigin::Client);
+        let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
+        let origin = AppendOrigin::Client;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch: EPOCH, chunk_ms_max: i64::MAX, origin };
         log.append_leader(incoming, 0, |_| {}).unwrap();
     }
@@ -60,7 +63,8 @@ async fn splice(log: &mut PartitionLog, extent: &DamagedExtent, batches: &[Bytes
 #[tokio::test]
 async fn a_log_without_gaps_takes_only_the_same_offsets_in_the_same_epoch() {
     let (mut log, extent) = damaged_log().await;
-    let (snapshot, base) = (LogSnapshot::of(&log), extent.offsets.start);
+    let snapshot = LogSnapshot::of(&log);
+    let base = extent.offsets.start;
     let mut changed = batch(base, 2, EPOCH).to_vec();
     changed[100] ^= 1;
     let wrong = [batch(base, 2, EPOCH + 1), batch(base + 1, 2, EPOCH), batch(base, 1, EPOCH), changed.into()];

@@ -74,7 +74,8 @@ pub(super) async fn find_users(
     };
     let logins =
         of_target.iter().flatten().flat_map(|user| user.credentials.iter().map(|it| (&user.name, it.0.name())));
-    let (logins, rule): (BTreeSet<_>, _) = (logins.collect(), if of_target.is_some() { MISSING_USERS } else { USERS });
+    let logins: BTreeSet<_> = logins.collect();
+    let rule = if of_target.is_some() { MISSING_USERS } else { USERS };
     for user in &users {
         for mechanism in user.credentials.iter().map(|(mechanism, _)| mechanism.name()) {
             if !logins.contains(&(&user.name, mechanism)) {

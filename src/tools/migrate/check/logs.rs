@@ -28,7 +28,8 @@ pub(super) type ReadableLogs = BTreeMap<PartitionName, Range<Offset>>;
 
 /// Reads the first batch of every partition.
 pub(super) async fn probe(client: &KafkaClient, inventory: &TopicInventory, report: &mut MoveReport) -> ReadableLogs {
-    let (mut answered, mut readable) = (Vec::new(), ReadableLogs::new());
+    let mut answered = Vec::new();
+    let mut readable = ReadableLogs::new();
     for (name, extent) in inventory.extents(client).await {
         report.partitions += 1;
         match extent {
@@ -68,7 +69,8 @@ pub(super) async fn estimate(
     ) else {
         return;
     };
-    let (mut once, mut all) = (0_u64, 0_u64);
+    let mut once = 0_u64;
+    let mut all = 0_u64;
     for topic in &inventory.topics {
         for partition in &topic.partitions {
             let name = PartitionName::new(&topic.name, partition.index);
@@ -83,7 +85,8 @@ pub(super) async fn estimate(
     };
     let time_ms = |rate: CopyRate| u128::from(once) * 1000 / u128::from(rate.bytes_per_second.max(1));
     report.copy_ms = report.rate.map(|rate| time_ms(rate).try_into().unwrap_or(i64::MAX));
-    (report.bytes, report.bytes_with_replicas) = (Some(once), Some(all));
+    report.bytes = Some(once);
+    report.bytes_with_replicas = Some(all);
 }
 
 /// The format of the batch at an offset. A leader exceeds the limit of one byte only for the first partition.
@@ -101,7 +104,8 @@ async fn measure(client: &KafkaClient, logs: &ReadableLogs) -> Option<CopyRate> 
     let limit = SAMPLE_FETCH_BYTES / longest.len().max(1) as i32;
     let mut wanted: BTreeMap<_, _> =
         longest.into_iter().map(|(name, log)| (name.clone(), (log.start, limit))).collect();
-    let (mut bytes, mut took) = (0, Duration::ZERO);
+    let mut bytes = 0;
+    let mut took = Duration::ZERO;
     while !wanted.is_empty() && bytes < SAMPLE_BYTES && took < SAMPLE_TIME {
         let began = client.env().now();
         let fetched = client.fetch_many(&wanted, Visible::Everything, SAMPLE_FETCH_BYTES).await;

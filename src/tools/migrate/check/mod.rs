@@ -41,13 +41,15 @@ pub async fn run(
     scope: &MigrationScope,
     rate: Option<u64>,
 ) -> Result<MoveReport, String> {
-    let (source, target) = (&source.with_retries(RETRIES), target.map(|target| target.with_retries(RETRIES)));
+    let source = &source.with_retries(RETRIES);
+    let target = target.map(|target| target.with_retries(RETRIES));
     let read = async |side: &str, client: &KafkaClient| {
         TopicInventory::read(client, topics).await.map_err(|error| format!("{side} cluster: {}", String::from(error)))
     };
     let inventory = read("source", source).await?;
     inventory.check_choice(topics)?;
-    let (cluster_id, brokers) = (inventory.cluster.id.clone(), inventory.cluster.brokers.len());
+    let cluster_id = inventory.cluster.id.clone();
+    let brokers = inventory.cluster.brokers.len();
     let mut report = MoveReport { cluster_id, brokers, topics: inventory.topics.len(), ..MoveReport::default() };
     let has_authorizer = count_rights(source, scope, &mut report).await;
     judge_service(&inventory, &mut report);

@@ -120,7 +120,8 @@ impl fmt::Display for MoveReport {
             count.map_or(format!("an unknown number of {noun}s"), |count| counted(count, noun))
         };
         writeln!(f, "Source  cluster {}, {}", printable(&self.cluster_id), counted(self.brokers, "broker"))?;
-        let (topics, partitions) = (counted(self.topics, "topic"), counted(self.partitions, "partition"));
+        let topics = counted(self.topics, "topic");
+        let partitions = counted(self.partitions, "partition");
         let others = [known(self.groups, "group"), known(self.acls, "ACL"), known(self.quotas, "quota")].join(", ");
         writeln!(f, "Scope   {topics} with {partitions} and {}, {others}", counted(self.offsets, "offset"))?;
         match self.bytes.zip(self.bytes_with_replicas) {

@@ -41,7 +41,8 @@ impl ExpiringLogs {
         let limited = || logs.iter().filter_map(|(name, log)| Some((name, log, rules.get(&name.topic)?)));
         let by_time = limited().filter(|(_, log, rules)| rules.delete && !log.is_empty() && rules.retention_ms >= 0);
         let times = by_time.map(|(name, _, rules)| (name.clone(), now_ms.saturating_sub(rules.retention_ms).max(0)));
-        let (mut young, mut found) = (client.offsets_at(&times.collect(), Visible::Everything).await, BTreeMap::new());
+        let mut young = client.offsets_at(&times.collect(), Visible::Everything).await;
+        let mut found = BTreeMap::new();
         for (name, log, rules) in limited() {
             let first_young = young.remove(name).and_then(|offset| report.told("record timestamps", offset));
             // -1 says that no record is that young.
@@ -86,7 +87,8 @@ impl ExpiringLogs {
 
 /// Chunks for a log of so many `bytes`, whose records before `first_young` are too old.
 fn chunks(log: &Range<Offset>, first_young: Offset, bytes: u64, now_ms: WallMillis) -> impl Iterator<Item = Chunk> {
-    let (end, per_offset) = (log.end, bytes as f64 / (log.end - log.start).max(1) as f64);
+    let end = log.end;
+    let per_offset = bytes as f64 / (log.end - log.start).max(1) as f64;
     let step = ((CHUNK_BYTES as f64 / per_offset).ceil() as Offset).max(1);
     let next = move |from: Offset| if from < first_young { first_young } else { from.saturating_add(step) }.min(end);
     let starts =

@@ -51,7 +51,8 @@ impl CompactionLedger {
 
     /// Takes a record that only `holder` has, or else both. False if compaction cannot have removed it.
     pub(super) fn see(&mut self, batch: &BatchHeader, record: &Record, holder: Option<ComparedSide>) -> bool {
-        let (offset, producer) = (record.offset(batch), batch.producer_id);
+        let offset = record.offset(batch);
+        let producer = batch.producer_id;
         if batch.is_control() {
             let ended = self.transactions.remove(&producer).unwrap_or_default();
             if let Some(first) = ended.first_lone.filter(|_| record.key.as_deref() == Some(ABORT)) {

@@ -89,13 +89,15 @@ pub(super) fn compare_commits(
     target: &StoredCommits,
     plan: &ComparisonPlan,
 ) -> ComparisonReport {
-    let (mut report, mut moved_on) = (ComparisonReport::default(), 0);
+    let mut report = ComparisonReport::default();
+    let mut moved_on = 0;
     if source.is_empty() && !target.is_empty() {
         report.leave_out(format_args!("group {group}"), "only the target has committed offsets for this group");
         return report;
     }
     for name in source.keys().chain(target.keys()).collect::<BTreeSet<&PartitionName>>() {
-        let (ours, theirs) = (source.get(name), target.get(name));
+        let ours = source.get(name);
+        let theirs = target.get(name);
         let offset = |commit: Option<&StoredCommit>| commit.map(|commit| commit.offset);
         let is_same_metadata = ours.map(|commit| &commit.metadata) == theirs.map(|commit| &commit.metadata);
         let (kind, detail) = match (offset(theirs).cmp(&offset(ours)), plan.moment) {
@@ -116,7 +118,9 @@ pub(super) fn compare_commits(
                 (DiscrepancyKind::GroupOffset, format!("{ours} on the source, {theirs} on the target"))
             }
         };
-        let (group, topic, partition) = (Some(group.to_owned()), name.topic.clone(), Some(name.partition));
+        let group = Some(group.to_owned());
+        let topic = name.topic.clone();
+        let partition = Some(name.partition);
         report.differs(plan.named_max, || Discrepancy { kind, group, topic, partition, offset: None, detail });
     }
     if moved_on > 0 {

@@ -40,7 +40,8 @@ pub async fn run(
         return Err(SAME_CLUSTER.into());
     }
     of_source.check_choice(&plan.topics)?;
-    let (clients, inventories) = ([source, target], [&of_source, &of_target]);
+    let clients = [source, target];
+    let inventories = [&of_source, &of_target];
     let mut report = compare_topics(inventories, plan);
     let walks = plan_walks(clients, inventories, plan, &mut report).await;
     if let Some(patterns) = &plan.groups {

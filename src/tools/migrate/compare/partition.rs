@@ -135,7 +135,8 @@ impl PartitionWalk {
             let detail = format!("the target has deleted {}, which the source still has; {AFTER_STOP}", span(&lacking));
             self.differs(DiscrepancyKind::LogStart, lacking.start, detail);
         }
-        (self.at, self.fetched) = (source.max(target), Default::default());
+        self.at = source.max(target);
+        self.fetched = Default::default();
         true
     }
 
@@ -152,7 +153,8 @@ impl PartitionWalk {
             self.settle(&ledger);
         }
         let [source, target] = self.ends;
-        let (beyond, ahead) = (self.end()..source.max(target), if source > target { Source } else { Target });
+        let beyond = self.end()..source.max(target);
+        let ahead = if source > target { Source } else { Target };
         let only = format!("only {ahead} has {}", span(&beyond));
         match (ahead, self.moment) {
             _ if beyond.is_empty() => {}
@@ -233,7 +235,8 @@ impl PartitionWalk {
 
     /// Reports the one-sided records of a compacted partition.
     fn settle(&mut self, ledger: &CompactionLedger) {
-        let (mut explained, mut unchecked) = (ledger.seen - ledger.unchecked, ledger.unchecked);
+        let mut explained = ledger.seen - ledger.unchecked;
+        let mut unchecked = ledger.unchecked;
         for lone in ledger.unreplaced() {
             // A tombstone that the target lacks brings a key back, unless the target has compacted by itself.
             if lone.is_tombstone && (lone.holder == Target || self.moment == MoveMoment::AfterStop) {
@@ -264,7 +267,8 @@ impl PartitionWalk {
 
     fn differs(&mut self, kind: DiscrepancyKind, offset: Offset, detail: String) {
         let PartitionName { topic, partition } = &self.name;
-        let (partition, offset) = (Some(*partition), Some(offset));
+        let partition = Some(*partition);
+        let offset = Some(offset);
         let difference = || Discrepancy { kind, group: None, topic: topic.clone(), partition, offset, detail };
         self.found.differs(self.named_max, difference);
     }
@@ -298,7 +302,8 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
     let both = |tell: fn(PlacedRecord<'_>) -> String| {
         format!("{} on the source, {} on the target", tell(source), tell(target))
     };
-    let ((source_batch, ours), (target_batch, theirs)) = (source, target);
+    let (source_batch, ours) = source;
+    let (target_batch, theirs) = target;
     let transaction = |batch: &BatchHeader| batch.is_transactional().then_some(batch.producer_id);
     let has_marker = source_batch.is_control() || target_batch.is_control();
     let is_same_marker = source_batch.is_control() == target_batch.is_control() && ours.key == theirs.key;

@@ -37,8 +37,11 @@ pub(super) async fn walk_all(
     progress: &mut dyn FnMut(ComparisonProgress),
 ) -> ComparisonReport {
     let offsets = walks.iter().map(PartitionWalk::offsets_left).fold(0, u64::saturating_add);
-    let (mut waiting, mut waiting_offsets) = (walks.into_iter(), offsets);
-    let (mut report, mut active, mut timeouts) = (ComparisonReport::default(), Vec::new(), Vec::new());
+    let mut waiting = walks.into_iter();
+    let mut waiting_offsets = offsets;
+    let mut report = ComparisonReport::default();
+    let mut active = Vec::new();
+    let mut timeouts = Vec::new();
     let mut backoff = RetryPolicy::DEFAULT.begin(clients[0].env());
     while waiting.len() + active.len() > 0 {
         for mut walk in waiting.by_ref().take(PARTITIONS_AT_ONCE - active.len()) {
@@ -64,7 +67,8 @@ pub(super) async fn walk_all(
 async fn round(clients: [&KafkaClient; 2], walks: &mut [PartitionWalk], timeouts: &mut Vec<ComparedSide>) -> bool {
     let [of_source, of_target] = ComparedSide::BOTH.map(|side| fetch(clients[side as usize], side, walks));
     let (of_source, of_target) = join(of_source, of_target).await;
-    let (mut has_batches, mut out_of_range) = (false, BTreeMap::new());
+    let mut has_batches = false;
+    let mut out_of_range = BTreeMap::new();
     for (side, mut outcomes) in ComparedSide::BOTH.into_iter().zip([of_source, of_target]) {
         if outcomes.values().any(|outcome| matches!(outcome, Err(ClientError::TimedOut { .. }))) {
             timeouts.push(side);
@@ -98,7 +102,8 @@ async fn skip_deleted(
 ) -> bool {
     let names: Vec<_> = out_of_range.keys().cloned().collect();
     // The target comes first, because a mirror deletes after its source.
-    let (of_target, of_source) = (extents(clients[1], &names).await, extents(clients[0], &names).await);
+    let of_target = extents(clients[1], &names).await;
+    let of_source = extents(clients[0], &names).await;
     let mut has_skipped = false;
     for walk in walks {
         let Some(side) = out_of_range.get(&walk.name) else { continue };

@@ -151,8 +151,10 @@ impl fmt::Display for ComparisonReport {
         section(f, "Not compared", &self.not_compared)?;
         section(f, "Could not be read", &self.unread)?;
         section(f, "First differences", &self.differences)?;
-        let (partitions, read) = (counted(self.partitions, "partition"), byte_size(self.bytes));
-        let (records, by_bytes) = (counted(self.equal_records, "record"), grouped(self.equal_by_bytes));
+        let partitions = counted(self.partitions, "partition");
+        let read = byte_size(self.bytes);
+        let records = counted(self.equal_records, "record");
+        let by_bytes = grouped(self.equal_by_bytes);
         writeln!(f, "Compared: {partitions}, {read}.")?;
         let offsets = counted(self.equal_group_offsets, "group offset");
         writeln!(

@@ -126,7 +126,8 @@ fn a_damaged_batch_is_unread_even_if_both_sides_have_it() {
 
 #[test]
 fn the_moment_says_which_side_may_be_ahead() {
-    let (short, long) = ("0:a=1", "0:a=1,b=2");
+    let short = "0:a=1";
+    let long = "0:a=1,b=2";
     for (moment, behind, ahead) in [(WhileMirroring, "", "log-end 1"), (AfterStop, "log-end 1", "")] {
         assert_eq!([check(long, short, false, moment), check(short, long, false, moment)], [behind, ahead]);
     }

@@ -7,7 +7,8 @@ use crate::engine::block_rows::visit_block_rows;
 impl Rig {
     /// The number of rows that hold the blocks of `log`.
     fn rows(&self, log: LogNumber) -> usize {
-        let (mut rows, ids) = (0, batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0));
+        let mut rows = 0;
+        let ids = batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0);
         visit_block_rows(&*self.engine.0.store.view().unwrap(), &ids, &mut |_| (rows += 1, true).1).unwrap();
         rows
     }
@@ -47,7 +48,8 @@ async fn a_saturated_disk_copies_only_slow_logs_and_sorts_the_rest_later() {
             rig.append(30..31, base..base + 1, 30).await;
             rig.wait(1).await;
         }
-        let (blocks, figures) = (rig.blocks(3), rig.engine.figures());
+        let blocks = rig.blocks(3);
+        let figures = rig.engine.figures();
         assert!(blocks.len() > 100 && blocks.iter().all(|block| block.place.file & SEALED == 0));
         assert_eq!(rig.rows(3) < 5, may_pack);
         assert!((1..1000).contains(&figures.arranged_bytes) && figures.is_running, "{figures:?}");
@@ -87,7 +89,8 @@ async fn a_fetch_of_scattered_batches_ends_after_a_bounded_number_of_reads() {
         rig.append(0..1, base..base + 1, 10).await;
         rig.append(1..2, base..base + 1, 33_000).await;
     }
-    let (range, mut count) = ((keys::batch(0, 0), keys::batches_end(0)), 0);
+    let range = (keys::batch(0, 0), keys::batches_end(0));
+    let mut count = 0;
     rig.engine.batches_from_floor(range, range.0, 1 << 20, &mut |_, _| (count += 1, true).1).unwrap();
     assert_eq!(count, 128);
     rig.check_batches(0, 0..150, 10);
@@ -100,9 +103,11 @@ async fn a_fetch_ends_early_before_a_block_that_the_next_fetch_can_hold() {
     rig.wait(100).await;
     let blocks = rig.blocks(0);
     assert!(blocks[..2].iter().all(|block| block.place.file & SEALED != 0), "{blocks:?}");
-    let (last, block_bytes) = (blocks[0].last as i64, blocks[1].place.length as usize);
+    let last = blocks[0].last as i64;
+    let block_bytes = blocks[1].place.length as usize;
     let batches_read = |bytes_max: usize| {
-        let (range, mut count) = ((keys::batch(0, 0), keys::batches_end(0)), 0);
+        let range = (keys::batch(0, 0), keys::batches_end(0));
+        let mut count = 0;
         let mut visit = |_: &[u8], _: Bytes| (count += 1, true).1;
         rig.engine.batches_from_floor(range, keys::batch(0, last), bytes_max, &mut visit).unwrap();
         count
