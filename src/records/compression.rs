@@ -498,14 +498,15 @@ fn xxh32(bytes: &[u8]) -> u32 {
     let (stripes, rest) = bytes.as_chunks::<16>();
     let mut hash = PRIMES[4];
     if !stripes.is_empty() {
-        let mut lanes = [PRIMES[0].wrapping_add(PRIMES[1]), PRIMES[1], 0, PRIMES[0].wrapping_neg()];
+        let mut write_queues = [PRIMES[0].wrapping_add(PRIMES[1]), PRIMES[1], 0, PRIMES[0].wrapping_neg()];
         for stripe in stripes {
-            for (lane, word) in lanes.iter_mut().zip(stripe.as_chunks::<4>().0) {
+            for (write_queue, word) in write_queues.iter_mut().zip(stripe.as_chunks::<4>().0) {
                 let word = u32::from_le_bytes(*word);
-                *lane = lane.wrapping_add(word.wrapping_mul(PRIMES[1])).rotate_left(13).wrapping_mul(PRIMES[0]);
+                *write_queue =
+                    write_queue.wrapping_add(word.wrapping_mul(PRIMES[1])).rotate_left(13).wrapping_mul(PRIMES[0]);
             }
         }
-        let [a, b, c, d] = lanes;
+        let [a, b, c, d] = write_queues;
         let low = a.rotate_left(1).wrapping_add(b.rotate_left(7));
         hash = low.wrapping_add(c.rotate_left(12)).wrapping_add(d.rotate_left(18));
     }

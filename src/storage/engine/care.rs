@@ -32,13 +32,13 @@ impl Engine {
 
     /// While writes are stalled, nobody waits for the queue. While reads are, no further one begins.
     pub(crate) fn set_stalled(&self, (writes, reads): (bool, bool)) {
-        self.0.lane.set_stalled(writes);
+        self.0.write_queue.set_stalled(writes);
         self.0.store.files.reading().set_stalled(reads);
     }
 
     /// True if writes are stalled and the queue is beyond its bound.
     pub(crate) fn is_overloaded(&self) -> bool {
-        self.0.lane.is_overloaded()
+        self.0.write_queue.is_overloaded()
     }
 
     /// Runs a write that bypasses the lane under the watchdog.
@@ -77,7 +77,7 @@ impl Engine {
     /// True if a write that deletes batches has not completed, or their files wait for another write or a flush.
     pub(crate) fn has_pending_deletion(&self) -> bool {
         let store = &self.0.store;
-        self.0.lane.has_queued_deletion()
+        self.0.write_queue.has_queued_deletion()
             || !store.cuts.lock().is_empty()
             || store.is_reclaiming.load(Ordering::Relaxed)
             || store.is_flush_blocked.load(Ordering::Relaxed)
@@ -161,11 +161,11 @@ impl Engine {
         if self.is_closed() {
             return Ok((0, false));
         }
-        let lane = self.0.lane.clone();
+        let write_queue = self.0.write_queue.clone();
         let store = self.0.store.clone();
         let progress = (0, store.used_by_clients()).into();
         let bytes_per_second = self.0.has_threads.then_some(bytes_per_second);
-        let pace = Arc::new(ScrubPace { lane, store, bytes_per_second, progress });
+        let pace = Arc::new(ScrubPace { write_queue, store, bytes_per_second, progress });
         let is_complete = scrubber.step(&pace)?;
         Ok((pace.progress.lock().0, is_complete))
     }

@@ -43,7 +43,6 @@ mod inspection;
 mod io_budget;
 mod io_watch;
 mod known_blocks;
-mod lane;
 mod memory;
 mod memory_rows;
 mod options;
@@ -72,6 +71,7 @@ mod volume;
 mod watched_file;
 mod windowed_file;
 mod write;
+mod write_queue;
 mod writers;
 
 use std::collections::BTreeSet;
@@ -91,7 +91,6 @@ use batch_rows::id_of;
 use blocking::block_on;
 use disk::{KernelDisk, OpenMode};
 use io_budget::PerClass;
-use lane::Lane;
 use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, WallMillis};
 use ottla_metrics::HistogramReading;
@@ -102,7 +101,8 @@ use upkeep::purging::Purge;
 use upkeep::schedule::Upkeep;
 use upkeep::work::{BURST_END, Work};
 use value_format::{SEALED_FOLDER, VALUES_FOLDER};
-use writers::LaneTask;
+use write_queue::WriteQueue;
+use writers::WriterTask;
 
 pub use damaged_files::DamageCounts;
 pub use frozen::{Batch, Frozen, FrozenStore, Row};
@@ -127,7 +127,7 @@ const PURGE_POLLS_MAX: u32 = 1200;
 
 struct EngineState {
     env: Env,
-    lane: Arc<Lane>,
+    write_queue: Arc<WriteQueue>,
     store: Arc<Store>,
     /// False on a simulated disk.
     has_threads: bool,
@@ -160,7 +160,7 @@ impl Engine {
         }
         let medium = Medium { disk: Arc::new(KernelDisk), rows, folder: directory, has_threads: true };
         let engine = Engine::over(env, medium, options)?;
-        writers::start_thread(env, engine.0.lane.clone(), engine.0.store.clone())
+        writers::start_thread(env, engine.0.write_queue.clone(), engine.0.store.clone())
             .map_err(|failure| StorageFailure(format!("cannot start the writer thread: {failure}")))?;
         Ok(engine)
     }
@@ -170,9 +170,9 @@ impl Engine {
         let (files, rows) = disk.mount();
         let medium = Medium { disk: Arc::new(files), rows: Box::new(rows), folder: Path::new(""), has_threads: false };
         let engine = Engine::over(env, medium, options)?;
-        let lane = engine.0.lane.clone();
+        let write_queue = engine.0.write_queue.clone();
         let store = engine.0.store.clone();
-        env.spawn(LaneTask { env: env.clone(), disk: disk.clone(), lane, store }.run());
+        env.spawn(WriterTask { env: env.clone(), disk: disk.clone(), write_queue, store }.run());
         Ok(engine)
     }
 
@@ -186,11 +186,12 @@ impl Engine {
         let store = Arc::new(Store::open(env, medium, options)?);
         let is_converting = !store.first_sealing.lock().is_converted;
         let figures = StorageFigures { is_converting, ..StorageFigures::default() };
-        let lane = Arc::new(Lane::new(env.memory().shares().write_queue_bytes));
+        let write_queue = Arc::new(WriteQueue::new(env.memory().shares().write_queue_bytes));
         let env = env.clone();
         let figures = Mutex::new(figures);
         let (upkeep, scrubber, unsorted_bytes, log_keys) = Default::default();
-        let state = EngineState { env, lane, store, has_threads, upkeep, scrubber, figures, unsorted_bytes, log_keys };
+        let state =
+            EngineState { env, write_queue, store, has_threads, upkeep, scrubber, figures, unsorted_bytes, log_keys };
         Ok(Engine(Arc::new(state)))
     }
 
@@ -201,37 +202,37 @@ impl Engine {
 
     /// Queues `write`. Refuses, without calling `done`, if the engine has failed or is closed.
     pub fn submit(&self, write: Write) -> Result<(), StorageFailure> {
-        self.0.lane.submit(write)
+        self.0.write_queue.submit(write)
     }
 
     /// Submits `write` and waits until it is on stable storage.
     pub async fn write(&self, write: Write) -> Result<(), StorageFailure> {
-        self.0.lane.write(write).await
+        self.0.write_queue.write(write).await
     }
 
     /// Waits until the lane's queue is within its bound. Returns at once if the disk is full or stalled.
     pub async fn wait_for_capacity(&self) {
-        self.0.lane.wait_for_capacity().await;
+        self.0.write_queue.wait_for_capacity().await;
     }
 
     /// The error with which the engine has failed, if any.
     pub fn failure(&self) -> Option<StorageFailure> {
-        self.0.lane.failure()
+        self.0.write_queue.failure()
     }
 
     /// Takes the directory offline.
     pub fn give_up(&self, failure: StorageFailure) {
-        self.0.lane.fail_with(failure);
+        self.0.write_queue.fail_with(failure);
     }
 
     /// True while writes are blocked on a full disk.
     pub fn is_full(&self) -> bool {
-        self.0.lane.is_full()
+        self.0.write_queue.is_full()
     }
 
     /// True if the engine was closed.
     pub fn is_closed(&self) -> bool {
-        self.0.lane.is_closed()
+        self.0.write_queue.is_closed()
     }
 
     /// Bytes that were written to the value log.
@@ -246,17 +247,17 @@ impl Engine {
 
     /// Bytes of writes that are not yet committed.
     pub fn queued_bytes(&self) -> usize {
-        self.0.lane.queued_bytes()
+        self.0.write_queue.queued_bytes()
     }
 
     /// How long the group commits took.
     pub fn commit_times(&self) -> HistogramReading {
-        self.0.lane.commit_times.read()
+        self.0.write_queue.commit_times.read()
     }
 
     /// Group commits so far.
     pub fn groups(&self) -> u64 {
-        self.0.lane.commits()
+        self.0.write_queue.commits()
     }
 
     /// Closes the files, and frees the memory, that readers no longer need. Call it every second. Blocking. The
@@ -342,13 +343,14 @@ impl Engine {
     }
 
     async fn run_upkeep(&self, rules: &UpkeepRules) -> Result<bool, StorageFailure> {
-        let EngineState { env, lane, store, has_threads, upkeep, figures, .. } = &*self.0;
+        let EngineState { env, write_queue, store, has_threads, upkeep, figures, .. } = &*self.0;
         let mut upkeep = upkeep.lock().await;
-        if lane.is_closed() || lane.failure().is_some() {
+        if write_queue.is_closed() || write_queue.failure().is_some() {
             store.maintenance.finish();
             return Ok(false);
         }
-        let mut work = Work { env, lane, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
+        let mut work =
+            Work { env, write_queue, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
         figures.lock().is_running = true;
         store.maintenance.begin();
         let outcome = upkeep.run(&mut work, &self.0.unsorted_bytes).await;
@@ -427,10 +429,10 @@ impl Engine {
 
     /// Writes what is queued and stops the lane; with `wait`, blocks until all background work has stopped.
     pub fn close(&self, wait: bool) {
-        self.0.lane.close();
+        self.0.write_queue.close();
         // The lane of a simulated disk is a task, perhaps on this thread, so it is not waited for.
         if wait && self.0.has_threads {
-            self.0.lane.wait_for_end();
+            self.0.write_queue.wait_for_end();
             drop(block_on(self.0.upkeep.lock()));
             drop(self.0.scrubber.lock());
         }

@@ -20,13 +20,13 @@ use super::disk::unless_missing;
 use super::groups::StoredFile;
 use super::inspection::{checked_batches, is_sound_batch};
 use super::io_budget::IoClass;
-use super::lane::Lane;
 use super::rows::visit_decoded;
 use super::sealed_file::examine_blocks;
 use super::store::Store;
 use super::value_format::{self, FileNumber, SEALED, VALUES, folder_of};
 use super::windowed_file::WindowedFile;
 use super::write::{StorageFailure, io_failed};
+use super::write_queue::WriteQueue;
 use crate::keys::Family;
 use ottla_base::pacing::time_at_rate;
 use ottla_base::sabotage::{self, RepairSabotage};
@@ -52,7 +52,7 @@ pub(super) struct Scrubber {
 
 /// Limits the rate of one step.
 pub(super) struct ScrubPace {
-    pub lane: Arc<Lane>,
+    pub write_queue: Arc<WriteQueue>,
     pub store: Arc<Store>,
     /// `None` on a simulated disk, where nothing may block.
     pub bytes_per_second: Option<u64>,
@@ -104,7 +104,7 @@ impl ScrubPace {
         let Some(rate) = self.bytes_per_second else { return Ok(()) };
         let pause = time_at_rate(bytes, rate.max(1) as f64 / if used == before { 1.0 } else { BUSY_DIVISOR });
         // The limit keeps a step short enough for a change of the rate to take effect.
-        let is_open = self.lane.sleep_unless_closed(pause.min(Duration::from_secs(10)));
+        let is_open = self.write_queue.sleep_unless_closed(pause.min(Duration::from_secs(10)));
         if is_open { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
     }
 }

@@ -18,10 +18,10 @@ use super::commit_delay::CommitDelay;
 use super::direct::Appender;
 use super::full::{FULL_DISK_PAUSE, Failure, retry_while_full};
 use super::io_budget::{SLOW_DISK, latency_of};
-use super::lane::Lane;
 use super::memory::MemoryDisk;
 use super::store::{PlacedCommit, Store};
 use super::write::{StorageFailure, Write};
+use super::write_queue::WriteQueue;
 use ottla_base::env::{Env, run_vital};
 
 /// The most commits that are in flight at once.
@@ -55,9 +55,9 @@ struct Finished {
 }
 
 /// What the threads of a lane share.
-struct LaneThreads {
+struct WriterThreads {
     env: Env,
-    lane: Arc<Lane>,
+    write_queue: Arc<WriteQueue>,
     store: Arc<Store>,
     taking: Mutex<Taking>,
     finished: Mutex<Finished>,
@@ -65,29 +65,36 @@ struct LaneThreads {
 }
 
 /// Starts the lane of a real disk.
-pub(super) fn start_thread(env: &Env, lane: Arc<Lane>, store: Arc<Store>) -> std::io::Result<()> {
+pub(super) fn start_thread(env: &Env, write_queue: Arc<WriteQueue>, store: Arc<Store>) -> std::io::Result<()> {
     let (taking, finished, turn_passed) = Default::default();
-    let threads = Arc::new(LaneThreads { env: env.clone(), lane: lane.clone(), store, taking, finished, turn_passed });
+    let threads = Arc::new(WriterThreads {
+        env: env.clone(),
+        write_queue: write_queue.clone(),
+        store,
+        taking,
+        finished,
+        turn_passed,
+    });
     env.thread("ottla-lane", move || {
         threads.run_supervised();
         let others = threads.taking.lock().others.take();
         // Nothing is ever sent.
         let _ = others.map(|others| others.recv());
-        finish(&lane, &threads.store);
+        finish(&write_queue, &threads.store);
         // The store is dropped first: once the end is signalled, the directory may be opened again.
         drop(threads);
-        lane.end();
+        write_queue.end();
     })
 }
 
-fn prepare_next(lane: &Lane, store: &Store) {
-    if lane.failure().is_none() {
-        store.prepare_next(lane.queued_bytes() == 0).unwrap_or_else(|failure| lane.fail_with(failure));
+fn prepare_next(write_queue: &WriteQueue, store: &Store) {
+    if write_queue.failure().is_none() {
+        store.prepare_next(write_queue.queued_bytes() == 0).unwrap_or_else(|failure| write_queue.fail_with(failure));
     }
 }
 
-fn finish(lane: &Lane, store: &Store) {
-    if lane.failure().is_none()
+fn finish(write_queue: &WriteQueue, store: &Store) {
+    if write_queue.failure().is_none()
         && let Err(failure) = store.finish()
     {
         tracing::warn!(%failure, "RocksDB flush failed at shutdown, so the next startup will replay recent writes from \
@@ -95,10 +102,10 @@ fn finish(lane: &Lane, store: &Store) {
     }
 }
 
-impl LaneThreads {
+impl WriterThreads {
     fn run_supervised(self: &Arc<Self>) {
         if let Err(why) = run_vital(&self.env, "disk writer", || self.run()) {
-            self.lane.fail_with(StorageFailure(why));
+            self.write_queue.fail_with(StorageFailure(why));
         }
     }
 
@@ -116,7 +123,9 @@ impl LaneThreads {
             });
             let parts = if is_staggered { IN_FLIGHT_MAX as usize } else { 1 };
             let spacing = || spacing.map(|spacing| self.time_to_next(spacing, last_taken));
-            let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing, parts) else { return };
+            let Some(mut writes) = self.write_queue.next_commit_blocking(&mut taking.delay, spacing, parts) else {
+                return;
+            };
             let _pending = self.store.writing.begin();
             let turn = taking.taken;
             let count = writes.len();
@@ -135,9 +144,9 @@ impl LaneThreads {
             let taken = self.env.now() - begun;
             self.finish_in_turn(turn, writes, written, taken);
             if let Some(taking) = &mut kept {
-                taking.delay.committed(count, self.lane.queued_writes(), taken);
+                taking.delay.committed(count, self.write_queue.queued_writes(), taken);
             }
-            prepare_next(&self.lane, &self.store);
+            prepare_next(&self.write_queue, &self.store);
         }
     }
 
@@ -161,7 +170,7 @@ impl LaneThreads {
     }
 
     fn retry<T>(&self, attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, StorageFailure> {
-        retry_while_full(&|why| self.lane.wait_for_disk_space(why), attempt)
+        retry_while_full(&|why| self.write_queue.wait_for_disk_space(why), attempt)
     }
 
     fn place(&self, turn: u64, writes: &mut [Write], may_overlap: bool) -> Result<PlacedCommit, StorageFailure> {
@@ -169,7 +178,7 @@ impl LaneThreads {
         if must_roll {
             self.wait_for(turn);
         }
-        self.lane.failure().map_or(Ok(()), Err)?;
+        self.write_queue.failure().map_or(Ok(()), Err)?;
         if must_roll {
             self.retry(|| self.store.roll())?;
         }
@@ -208,12 +217,12 @@ impl LaneThreads {
         taken: Duration,
     ) {
         self.wait_for(turn);
-        let written = self.lane.failure().map_or(written, Err);
+        let written = self.write_queue.failure().map_or(written, Err);
         let published =
             written.and_then(|mut commit| self.retry(|| self.store.publish(&mut commit, &mut writes)).map(|()| commit));
-        self.lane.commit_times.note(taken);
+        self.write_queue.commit_times.note(taken);
         let is_slow = latency_of(writes.iter().map(|write| write.bytes as u64).sum(), taken) >= SLOW_DISK;
-        self.lane.finish(writes, published.as_ref().map(drop).map_err(Clone::clone));
+        self.write_queue.finish(writes, published.as_ref().map(drop).map_err(Clone::clone));
         published.into_iter().for_each(|commit| self.store.complete(commit, taken));
         let mut finished = self.finished.lock();
         finished.commits += 1;
@@ -224,17 +233,17 @@ impl LaneThreads {
 }
 
 /// The lane of a simulated disk. It takes the same steps as the threads do, in orders drawn from the seed.
-pub(super) struct LaneTask {
+pub(super) struct WriterTask {
     pub env: Env,
     pub disk: MemoryDisk,
-    pub lane: Arc<Lane>,
+    pub write_queue: Arc<WriteQueue>,
     pub store: Arc<Store>,
 }
 
-impl LaneTask {
+impl WriterTask {
     pub(super) async fn run(self) {
         let mut appender = Appender::default();
-        while let Some(writes) = self.lane.next_commit().await {
+        while let Some(writes) = self.write_queue.next_commit().await {
             let _pending = self.store.writing.begin();
             let mut taken = vec![writes];
             let mut placed = Vec::new();
@@ -244,12 +253,12 @@ impl LaneTask {
                 if let (Ok(()), Some(commit)) = (&outcome, placed.next()) {
                     outcome = self.complete(commit, &mut writes).await;
                 }
-                self.lane.finish(writes, outcome.clone());
+                self.write_queue.finish(writes, outcome.clone());
             }
-            prepare_next(&self.lane, &self.store);
+            prepare_next(&self.write_queue, &self.store);
         }
-        finish(&self.lane, &self.store);
-        self.lane.end();
+        finish(&self.write_queue, &self.store);
+        self.write_queue.end();
     }
 
     /// Places the commit in `taken`, and on a slow disk some that arrive meanwhile; then writes them in any order.
@@ -259,7 +268,7 @@ impl LaneTask {
         placed: &mut Vec<PlacedCommit>,
         appender: &mut Appender,
     ) -> Result<(), StorageFailure> {
-        self.lane.failure().map_or(Ok(()), Err)?;
+        self.write_queue.failure().map_or(Ok(()), Err)?;
         if self.store.values.must_roll() {
             self.retry(|| self.store.roll()).await?;
         }
@@ -268,7 +277,7 @@ impl LaneTask {
             placed.push(self.store.place(writes, may_overlap)?);
             self.disk.pause(&self.env).await;
             if may_overlap && placed.len() < IN_FLIGHT_MAX as usize && !self.store.values.must_roll() {
-                taken.extend(self.lane.next_commit().now_or_never().flatten());
+                taken.extend(self.write_queue.next_commit().now_or_never().flatten());
             }
         }
         let first = if placed.len() > 1 { self.env.random_below(placed.len() as u64) as usize } else { 0 };
@@ -291,7 +300,9 @@ impl LaneTask {
     async fn retry(&self, mut attempt: impl FnMut() -> Result<(), Failure>) -> Result<(), StorageFailure> {
         loop {
             match attempt() {
-                Err(Failure::DiskFull(why, _)) if self.lane.note_full(&why) => self.env.sleep(FULL_DISK_PAUSE).await,
+                Err(Failure::DiskFull(why, _)) if self.write_queue.note_full(&why) => {
+                    self.env.sleep(FULL_DISK_PAUSE).await
+                }
                 outcome => return Ok(outcome?),
             }
         }

@@ -123,7 +123,7 @@ impl UpkeepSchedule {
         let has_rewritten = self.rewrite(work, ledger, &needed, IoClass::Reclaim).await?;
         work.class = IoClass::Reclaim;
         let has_sealed = self.sealing.run(work, ledger, self.purge.as_ref().is_some_and(Purge::needs_sealing)).await?;
-        SealingSchedule::instruct_lane(work);
+        SealingSchedule::configure_write_queue(work);
         work.store.files.scheduler().set_reclaim_patience(None);
         let is_idle = !has_sealed && !has_rewritten;
         let optional = self.optional_files(work, ledger, is_idle)?;
@@ -160,7 +160,7 @@ impl UpkeepSchedule {
 
     /// Adds to the allowance, and keeps as many spares as the lane needs until more files are sealed.
     fn follow_load(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
-        SealingSchedule::instruct_lane(work);
+        SealingSchedule::configure_write_queue(work);
         let now = work.env.now();
         let appended = work.store.appended_bytes();
         let file_bytes = work.file_bytes();

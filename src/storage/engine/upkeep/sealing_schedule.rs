@@ -94,7 +94,7 @@ impl SealingSchedule {
     }
 
     /// Tells the lane what to hold, and whether it has bandwidth to spare.
-    pub(super) fn instruct_lane(work: &Work<'_>) {
+    pub(super) fn configure_write_queue(work: &Work<'_>) {
         let store = work.store;
         let is_saturated = work.is_saturated();
         let is_busy = work.is_busy();

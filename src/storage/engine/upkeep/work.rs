@@ -11,10 +11,10 @@ use super::rules::{StorageFigures, UpkeepRules};
 use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::catalog::{self, FileRow, Sealing};
 use crate::engine::io_budget::{DiskLoad, IoClass};
-use crate::engine::lane::Lane;
 use crate::engine::store::Store;
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::{Op, StorageFailure, Write, io_failed};
+use crate::engine::write_queue::WriteQueue;
 use ottla_base::env::Env;
 
 /// With a longer `ottla.seal.delay.ms`, the operator wants sealing to wait, so nothing is held in memory for it.
@@ -70,7 +70,7 @@ pub(super) struct CopyJob {
 /// One run of the upkeep.
 pub(in crate::engine) struct Work<'a> {
     pub env: &'a Env,
-    pub lane: &'a Lane,
+    pub write_queue: &'a WriteQueue,
     pub store: &'a Store,
     pub rules: &'a UpkeepRules,
     pub figures: &'a Mutex<StorageFigures>,
@@ -233,10 +233,10 @@ impl Work<'_> {
                 None => ops.extend(catalog::delete_file(*file)),
             }
         }
-        if self.lane.is_full() {
+        if self.write_queue.is_full() {
             return Err(StorageFailure("the disk is full".into()));
         }
-        self.lane.write(Write { ops, ..Write::default() }).await?;
+        self.write_queue.write(Write { ops, ..Write::default() }).await?;
         self.store.values.sync().map_err(io_failed("value log"))?;
         let mut figures = self.figures.lock();
         for (file, row) in files {
@@ -264,7 +264,7 @@ impl Work<'_> {
         if !self.has_thread {
             self.env.sleep(Duration::from_millis(self.env.random_below(8))).await;
         }
-        if self.lane.is_closed() { Err(StorageFailure("closed".into())) } else { Ok(()) }
+        if self.write_queue.is_closed() { Err(StorageFailure("closed".into())) } else { Ok(()) }
     }
 
     /// True if a background writer waits for free space, so that every dead byte is worth reclaiming.
@@ -288,7 +288,7 @@ impl Work<'_> {
 
     /// When the last burst of writes ended; `None` while one lasts.
     pub(super) fn burst_ended(&self) -> Option<Instant> {
-        let is_idle = (self.lane.queued_bytes() as u64) < BLOCK_BYTES_MAX;
+        let is_idle = (self.write_queue.queued_bytes() as u64) < BLOCK_BYTES_MAX;
         let last_burst = self.store.files.scheduler().last_burst().filter(|_| is_idle)?;
         Some(last_burst + BURST_END).filter(|ended| self.env.now() >= *ended)
     }

@@ -39,11 +39,11 @@ struct Queue {
 
 /// The state that producers share with the writer.
 #[derive(Default)]
-pub(super) struct Lane {
+pub(super) struct WriteQueue {
     queue: Mutex<Queue>,
     filled: Arc<Condvar>,
     queued_bytes: AtomicUsize,
-    /// Queued bytes above which [`Lane::wait_for_capacity`] applies backpressure to producers.
+    /// Queued bytes above which [`WriteQueue::wait_for_capacity`] applies backpressure to producers.
     queue_bytes_max: usize,
     drained: Notify,
     failure: Mutex<Option<StorageFailure>>,
@@ -59,9 +59,9 @@ pub(super) struct Lane {
     ended_signal: Condvar,
 }
 
-impl Lane {
-    pub(super) fn new(queue_bytes_max: usize) -> Lane {
-        Lane { queue_bytes_max, ..Lane::default() }
+impl WriteQueue {
+    pub(super) fn new(queue_bytes_max: usize) -> WriteQueue {
+        WriteQueue { queue_bytes_max, ..WriteQueue::default() }
     }
 
     fn take_commit(&self, queue: &mut Queue, bytes_max: usize) -> Vec<Write> {
