@@ -15,7 +15,7 @@ use ottla::env::Env;
 use ottla::env::memory::MemoryNetwork;
 use ottla::ids::KafkaUuid;
 use ottla::records::{self, BatchBuilder, Timestamps};
-use ottla::storage::engine::{Engine, EngineOptions, Lifetime, MemoryDisk, Op, UpkeepRules, Write};
+use ottla::storage::engine::{Engine, EngineOptions, Lifetime, MemoryDisk, Op, UpkeepRules as MaintenanceRules, Write};
 use ottla::storage::keys::{self, Family, Key};
 use ottla_storage::engine::EngineLayout;
 use rand::{Rng, SeedableRng};
@@ -43,7 +43,7 @@ struct World {
     rng: ChaCha12Rng,
     disk: MemoryDisk,
     options: EngineOptions,
-    rules: UpkeepRules,
+    rules: MaintenanceRules,
     /// The batches when the engine was opened, the writes since, and the batches after all of them.
     opened: Batches,
     writes: Vec<Vec<Op>>,
@@ -114,12 +114,12 @@ impl World {
             let retention_ms = if log == 1 { 1000 } else { -1 };
             (log, Lifetime { topic, retention_ms, retention_bytes: -1, is_compacted: log == 2 })
         };
-        let rules = UpkeepRules {
+        let rules = MaintenanceRules {
             seal_delay: Duration::from_millis(rng.random_range(0..600)),
             reclaim_delay_max: RECLAIM_DELAY_MAX,
             may_arrange: rng.random_ratio(9, 10),
             lifetimes: Arc::new(move || (1..LOGS).map(lifetime).collect()),
-            ..UpkeepRules::default()
+            ..MaintenanceRules::default()
         };
         let disk = MemoryDisk::new();
         let has_other_values = rng.random_ratio(1, 3);

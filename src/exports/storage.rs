@@ -27,8 +27,9 @@ pub mod dirs {
 
 pub mod engine {
     pub use ottla_storage::engine::{
-        Arrangement, Batch, Engine, EngineOptions, Frozen, FrozenStore, Lifetime, Lifetimes, MemoryDisk, Op, Row,
-        SmallStore, StorageFailure, StorageFigures, UpkeepRules, VALUE_FILE_BYTES_MAX, Write, examine_values,
+        Arrangement, Batch, Engine, EngineOptions, Frozen, FrozenStore, Lifetime, Lifetimes,
+        MaintenanceRules as UpkeepRules, MemoryDisk, Op, Row, SmallStore, StorageFailure, StorageFigures,
+        VALUE_FILE_BYTES_MAX, Write, examine_values,
     };
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::backups::sync_files;
 use crate::dirs::{DataDir, LastRegistration};
-use crate::engine::{Arrangement, Engine, StorageFailure, UpkeepRules};
+use crate::engine::{Arrangement, Engine, StorageFailure, UpkeepRules as MaintenanceRules};
 use crate::keys::Key;
 use crate::reserve::{Reserve, ReserveChange, Space};
 use ottla_base::env::Env;
@@ -44,7 +44,11 @@ impl Engine {
     /// Seals everything now. Returns whether there was anything to seal.
     #[deprecated(note = "use `keep_up_blocking`")]
     pub fn arrange(&self, _env: &Env, _rules: &Arrangement, bytes_max: u64) -> Result<bool, StorageFailure> {
-        self.keep_up_blocking(&UpkeepRules { room_bytes: bytes_max, seals_all: true, ..UpkeepRules::default() })
+        self.keep_up_blocking(&MaintenanceRules {
+            room_bytes: bytes_max,
+            seals_all: true,
+            ..MaintenanceRules::default()
+        })
     }
 
     #[deprecated(note = "use `figures`")]

@@ -469,7 +469,7 @@ metrics! {
         "Number of data files on this broker. The write-ahead files that first receive new batches are not counted.";
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" []
         "Index entries read by background storage maintenance.";
-    STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" []
+    STORAGE_MAINTENANCE Gauge "ottla_storage_upkeep_running" []
         "Whether background storage maintenance is running (1) or idle (0). Maintenance optimizes data files for reads \
          and reclaims disk space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []

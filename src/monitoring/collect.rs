@@ -316,7 +316,7 @@ impl Collector {
             (&table::STORAGE_DEAD, None, directories.iter().map(|one| one.dead_bytes).sum()),
             (&table::STORAGE_FILES, None, directories.iter().map(|one| one.files).sum()),
             (&table::STORAGE_ROWS_READ, None, directories.iter().map(|one| one.rows_read).sum()),
-            (&table::STORAGE_UPKEEP, None, directories.iter().any(|one| one.is_running).into()),
+            (&table::STORAGE_MAINTENANCE, None, directories.iter().any(|one| one.is_running).into()),
             (&table::STORAGE_FORMAT, None, 2 - u64::from(directories.iter().any(|one| one.is_converting))),
         ];
         sums.into_iter().for_each(|(metric, stage, sum)| set(metric, stage.as_slice(), sum as f64));

@@ -24,7 +24,7 @@ pub use salvage::{SetAsideVerdict, open_repaired};
 
 use super::backups::{last_backup, remove_staging};
 use super::durable::{create_durably, write_durably};
-use super::engine::{Engine, EngineLayout, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
+use super::engine::{Engine, EngineLayout, EngineOptions, MaintenanceRules, MemoryDisk, StorageFailure, Write};
 use super::index_loss::IndexLoss;
 use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
@@ -593,7 +593,7 @@ impl DataDir {
     }
 
     /// See [`Engine::keep_up`]. What the rules say about the disk is measured here.
-    pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: UpkeepRules) -> Result<bool, StorageFailure> {
+    pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: MaintenanceRules) -> Result<bool, StorageFailure> {
         let directory = self.clone();
         let engine = &self.home.engine;
         let reserve = &self.home.reserve;

@@ -1,7 +1,7 @@
 //! The value files and sealed files of a data directory that are known to be damaged.
 //!
 //! Readers, the scrubber and the upkeep report files. The upkeep locates the live batches that are affected, and
-//! replaces the file once no row points to one of them ([`super::upkeep`]).
+//! replaces the file once no row points to one of them ([`super::maintenance`]).
 //!
 //! Invariant: nothing here is stored. After a restart, the scrubber finds the damage again.
 

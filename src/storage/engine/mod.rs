@@ -43,6 +43,7 @@ mod inspection;
 mod io_budget;
 mod io_watch;
 mod known_blocks;
+mod maintenance;
 mod memory;
 mod memory_rows;
 mod options;
@@ -63,7 +64,6 @@ mod small_store;
 mod snapshot;
 mod store;
 mod tail_reads;
-mod upkeep;
 mod value_format;
 mod values;
 mod verifications;
@@ -91,15 +91,15 @@ use batch_rows::id_of;
 use blocking::block_on;
 use disk::{KernelDisk, OpenMode};
 use io_budget::PerClass;
+use maintenance::purging::Purge;
+use maintenance::schedule::StorageMaintenance;
+use maintenance::work::{BURST_END, Work};
 use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, WallMillis};
 use ottla_metrics::HistogramReading;
 use rocks::RocksRows;
 use scrubbing::Scrubber;
 use store::{Medium, Store};
-use upkeep::purging::Purge;
-use upkeep::schedule::Upkeep;
-use upkeep::work::{BURST_END, Work};
 use value_format::{SEALED_FOLDER, VALUES_FOLDER};
 use write_queue::WriteQueue;
 use writers::WriterTask;
@@ -109,6 +109,7 @@ pub use frozen::{Batch, Frozen, FrozenStore, Row};
 pub use groups::examine_values;
 pub(crate) use inspection::StoredBatch;
 pub use io_budget::IoClass;
+pub use maintenance::rules::{Lifetime, Lifetimes, MaintenanceRules, StorageFigures};
 pub use memory::{DiskFaults, MemoryDisk};
 #[doc(hidden)]
 pub use options::Arrangement;
@@ -117,7 +118,6 @@ pub(crate) use range_reads::RangeRead;
 pub use range_reads::{SummarizedRange, VerifiedBatches};
 pub(crate) use salvaging::is_damage;
 pub use small_store::SmallStore;
-pub use upkeep::rules::{Lifetime, Lifetimes, StorageFigures, UpkeepRules};
 pub use write::{Op, StorageFailure, Write};
 
 /// How often a purge is looked at while it is awaited.
@@ -131,7 +131,7 @@ struct EngineState {
     store: Arc<Store>,
     /// False on a simulated disk.
     has_threads: bool,
-    upkeep: tokio::sync::Mutex<Upkeep>,
+    maintenance: tokio::sync::Mutex<StorageMaintenance>,
     scrubber: Mutex<Scrubber>,
     /// The figures that the upkeep counts.
     figures: Mutex<StorageFigures>,
@@ -189,9 +189,18 @@ impl Engine {
         let write_queue = Arc::new(WriteQueue::new(env.memory().shares().write_queue_bytes));
         let env = env.clone();
         let figures = Mutex::new(figures);
-        let (upkeep, scrubber, unsorted_bytes, log_keys) = Default::default();
-        let state =
-            EngineState { env, write_queue, store, has_threads, upkeep, scrubber, figures, unsorted_bytes, log_keys };
+        let (maintenance, scrubber, unsorted_bytes, log_keys) = Default::default();
+        let state = EngineState {
+            env,
+            write_queue,
+            store,
+            has_threads,
+            maintenance,
+            scrubber,
+            figures,
+            unsorted_bytes,
+            log_keys,
+        };
         Ok(Engine(Arc::new(state)))
     }
 
@@ -334,17 +343,17 @@ impl Engine {
 
     /// Seals and reclaims what is due, off the async workers. Call it every second, and at once if it returns true. It
     /// takes minutes if the disk is busy; a concurrent caller waits.
-    pub async fn keep_up(&self, rules: UpkeepRules) -> Result<bool, StorageFailure> {
+    pub async fn keep_up(&self, rules: MaintenanceRules) -> Result<bool, StorageFailure> {
         if !self.0.has_threads {
-            return self.run_upkeep(&rules).await;
+            return self.run_maintenance(&rules).await;
         }
         let engine = self.clone();
-        self.0.env.priority_blocking(move || block_on(engine.run_upkeep(&rules))).await
+        self.0.env.priority_blocking(move || block_on(engine.run_maintenance(&rules))).await
     }
 
-    async fn run_upkeep(&self, rules: &UpkeepRules) -> Result<bool, StorageFailure> {
-        let EngineState { env, write_queue, store, has_threads, upkeep, figures, .. } = &*self.0;
-        let mut upkeep = upkeep.lock().await;
+    async fn run_maintenance(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
+        let EngineState { env, write_queue, store, has_threads, maintenance, figures, .. } = &*self.0;
+        let mut maintenance = maintenance.lock().await;
         if write_queue.is_closed() || write_queue.failure().is_some() {
             store.maintenance.finish();
             return Ok(false);
@@ -353,7 +362,7 @@ impl Engine {
             Work { env, write_queue, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
         figures.lock().is_running = true;
         store.maintenance.begin();
-        let outcome = upkeep.run(&mut work, &self.0.unsorted_bytes).await;
+        let outcome = maintenance.run(&mut work, &self.0.unsorted_bytes).await;
         match &outcome {
             Ok(_) => store.maintenance.finish(),
             Err(failure) => store.maintenance.fail(failure),
@@ -365,9 +374,9 @@ impl Engine {
 
     /// Runs the upkeep until nothing is due, and returns whether anything was. Blocking. It does nothing on a simulated
     /// disk, whose lane may be a task of this thread.
-    pub(crate) fn keep_up_blocking(&self, rules: &UpkeepRules) -> Result<bool, StorageFailure> {
+    pub(crate) fn keep_up_blocking(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
         let mut has_worked = false;
-        while self.0.has_threads && block_on(self.run_upkeep(rules))? {
+        while self.0.has_threads && block_on(self.run_maintenance(rules))? {
             has_worked = true;
         }
         Ok(has_worked)
@@ -376,7 +385,7 @@ impl Engine {
     /// Gives the disk space of deleted batches back now, without waiting for [`Engine::keep_up`] to find it due. Live
     /// batches in files of which a tenth is dead are rewritten, at most `bytes_max` bytes at a time. Blocking.
     pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
-        let rules = UpkeepRules { room_bytes: bytes_max, is_short_of_space: true, ..UpkeepRules::default() };
+        let rules = MaintenanceRules { room_bytes: bytes_max, is_short_of_space: true, ..MaintenanceRules::default() };
         self.keep_up_blocking(&rules).map(drop)
     }
 
@@ -384,11 +393,11 @@ impl Engine {
     /// replaced by now. [`Engine::keep_up`] does the work. Fails if that is stuck. For one caller at a time.
     pub async fn purge(&self, topics: BTreeSet<TopicId>) -> Result<(), StorageFailure> {
         self.write(Write::new()).await?;
-        *self.0.upkeep.lock().await.purge() = Some(Purge::of(topics));
+        *self.0.maintenance.lock().await.purge() = Some(Purge::of(topics));
         let mut seen = None;
         let mut polls = 0;
         loop {
-            let Some(progress) = self.0.upkeep.lock().await.purge().as_ref().map(|it| it.progress) else { break };
+            let Some(progress) = self.0.maintenance.lock().await.purge().as_ref().map(|it| it.progress) else { break };
             polls = if seen.replace(progress) == Some(progress) { polls + 1 } else { 0 };
             if polls == PURGE_POLLS_MAX {
                 return Err(StorageFailure("cannot rewrite files: the disk is full or a file is damaged".into()));
@@ -433,7 +442,7 @@ impl Engine {
         // The lane of a simulated disk is a task, perhaps on this thread, so it is not waited for.
         if wait && self.0.has_threads {
             self.0.write_queue.wait_for_end();
-            drop(block_on(self.0.upkeep.lock()));
+            drop(block_on(self.0.maintenance.lock()));
             drop(self.0.scrubber.lock());
         }
     }

@@ -117,7 +117,7 @@ pub(crate) fn killed(from: &Path) -> tempfile::TempDir {
 
 /// Seals everything; returns whether there was anything.
 pub(crate) fn seal_all(engine: &Engine) -> bool {
-    engine.keep_up_blocking(&UpkeepRules { seals_all: true, ..UpkeepRules::default() }).unwrap()
+    engine.keep_up_blocking(&MaintenanceRules { seals_all: true, ..MaintenanceRules::default() }).unwrap()
 }
 
 fn size(folder: &Path) -> usize {

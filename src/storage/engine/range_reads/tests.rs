@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use bytes::Bytes;
 
 use super::*;
-use crate::engine::{Engine, EngineOptions, UpkeepRules, Write};
+use crate::engine::{Engine, EngineOptions, MaintenanceRules, Write};
 use crate::keys::{self, Family};
 use ottla_base::env::Env;
 use ottla_records::{BatchBuilder, Timestamps};
@@ -55,7 +55,7 @@ impl Fixture {
         write.delete_range(Family::Batches, (keys::batch(LOG, from), keys::batch(LOG, END)));
         (from..END).for_each(|offset| write.put_checked(keys::batch(LOG, offset), batch(offset, fill)));
         self.engine.write(write).await.unwrap();
-        self.engine.keep_up(UpkeepRules { seals_all: true, ..UpkeepRules::default() }).await.unwrap();
+        self.engine.keep_up(MaintenanceRules { seals_all: true, ..MaintenanceRules::default() }).await.unwrap();
     }
 
     fn read(&self, offsets: Range<Offset>, valid_for: Duration) -> Vec<SummarizedRange> {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::rules::{Lifetime, Lifetimes, UpkeepRules};
+use super::rules::{Lifetime, Lifetimes, MaintenanceRules};
 use super::survey::LogShare;
 use crate::engine::held::HeldFile;
 use crate::keys::LogNumber;
@@ -43,7 +43,7 @@ pub(super) enum FilePlacement {
 
 /// What the placement depends on, apart from the file.
 pub(super) struct Placing<'a> {
-    pub rules: &'a UpkeepRules,
+    pub rules: &'a MaintenanceRules,
     pub lifetimes: &'a Lifetimes,
     pub file_bytes: u64,
     pub may_pack: bool,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::rules::{StorageFigures, UpkeepRules};
+use super::rules::{MaintenanceRules, StorageFigures};
 use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::catalog::{self, FileRow, Sealing};
 use crate::engine::io_budget::{DiskLoad, IoClass};
@@ -72,7 +72,7 @@ pub(in crate::engine) struct Work<'a> {
     pub env: &'a Env,
     pub write_queue: &'a WriteQueue,
     pub store: &'a Store,
-    pub rules: &'a UpkeepRules,
+    pub rules: &'a MaintenanceRules,
     pub figures: &'a Mutex<StorageFigures>,
     /// False on a simulated disk.
     pub has_thread: bool,

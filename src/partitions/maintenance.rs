@@ -12,7 +12,7 @@ use super::registry::Partitions;
 use ottla_base::env::Env;
 use ottla_config::Config;
 use ottla_storage::dirs::DataDir;
-use ottla_storage::engine::{EngineLayout, UpkeepRules};
+use ottla_storage::engine::{EngineLayout, MaintenanceRules};
 
 /// The pause when nothing is due, and the longest one after failures.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -53,20 +53,20 @@ impl StorageUpkeep {
         }
     }
 
-    fn rules(&self, directory: &DataDir) -> UpkeepRules {
+    fn rules(&self, directory: &DataDir) -> MaintenanceRules {
         let config = self.config.load();
         let partitions = self.partitions.clone();
         let id = directory.id;
         let settings = config.broker();
         let time = |ms: i64| Duration::from_millis(ms.unsigned_abs());
         let directories = self.partitions.log_dirs().open.len() as u64;
-        UpkeepRules {
+        MaintenanceRules {
             seal_delay: time(settings.ottla_seal_delay_ms),
             reclaim_delay_max: time(settings.ottla_reclaim_delay_max_ms),
             may_arrange: settings.ottla_arrange_batches,
             sort_bytes: self.env.memory().shares().limit_bytes as u64 / SORT_SHARE / directories,
             lifetimes: Arc::new(move || partitions.all().iter().filter_map(|one| one.lifetime_in(id)).collect()),
-            ..UpkeepRules::default()
+            ..MaintenanceRules::default()
         }
     }
 }

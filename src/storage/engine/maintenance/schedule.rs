@@ -37,13 +37,13 @@ const QUIET_MIN: Duration = Duration::from_secs(3);
 
 /// What the upkeep of a data directory remembers between its runs.
 #[derive(Default)]
-pub(in crate::engine) struct Upkeep {
+pub(in crate::engine) struct StorageMaintenance {
     ledger: Option<Ledger>,
-    schedule: UpkeepSchedule,
+    schedule: MaintenanceSchedule,
 }
 
 #[derive(Default)]
-struct UpkeepSchedule {
+struct MaintenanceSchedule {
     sealing: SealingSchedule,
     /// Files that are not rewritten before a time, each with the priority of its last attempt.
     postponed: BTreeMap<FileNumber, (WallMillis, IoClass)>,
@@ -60,7 +60,7 @@ struct UpkeepSchedule {
     last_pressure: Option<Instant>,
 }
 
-impl Upkeep {
+impl StorageMaintenance {
     /// The purge that is under way; the runs carry it out, and remove it.
     pub(in crate::engine) fn purge(&mut self) -> &mut Option<Purge> {
         &mut self.schedule.purge
@@ -102,7 +102,7 @@ impl Upkeep {
     }
 }
 
-impl UpkeepSchedule {
+impl MaintenanceSchedule {
     async fn run(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
         work.store.files.scheduler().is_short_of_space.store(work.rules.is_short_of_space, Ordering::Relaxed);
         self.follow_load(work, ledger)?;

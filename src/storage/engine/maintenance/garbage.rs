@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::placement::SOON_MS;
-use super::rules::UpkeepRules;
+use super::rules::MaintenanceRules;
 use crate::engine::catalog::FileRow;
 use ottla_base::ids::WallMillis;
 
@@ -24,7 +24,7 @@ pub(super) enum RewriteReason {
 
 /// The state of a directory's space.
 pub(super) struct GarbageJudge<'a> {
-    pub rules: &'a UpkeepRules,
+    pub rules: &'a MaintenanceRules,
     pub now_ms: WallMillis,
     pub file_bytes: u64,
     pub live_bytes: u64,
@@ -87,7 +87,7 @@ mod tests {
     fn verdict((dead, expires_ms): (u64, WallMillis), dead_bytes: u64, is_saturated: bool) -> Option<RewriteReason> {
         let changed_ms = NOW_MS - 10_000;
         let row = FileRow { stored: 100, live: 100 - dead, dead_since_ms: changed_ms, changed_ms, expires_ms };
-        let rules = &UpkeepRules::default();
+        let rules = &MaintenanceRules::default();
         let live_bytes = 1000;
         let is_space_wanted = false;
         GarbageJudge { rules, now_ms: NOW_MS, file_bytes: 100, live_bytes, dead_bytes, is_saturated, is_space_wanted }

@@ -41,7 +41,7 @@ impl Lifetime {
 
 /// The settings of the upkeep, and the state of its disk.
 #[derive(Clone)]
-pub struct UpkeepRules {
+pub struct MaintenanceRules {
     /// The age at which value files are sealed at the latest (`ottla.seal.delay.ms`).
     pub seal_delay: Duration,
     /// The longest time that deleted batches stay in a sealed file (`ottla.reclaim.delay.max.ms`).
@@ -60,9 +60,9 @@ pub struct UpkeepRules {
     pub lifetimes: Arc<dyn Fn() -> Lifetimes + Send + Sync>,
 }
 
-impl Default for UpkeepRules {
-    fn default() -> UpkeepRules {
-        UpkeepRules {
+impl Default for MaintenanceRules {
+    fn default() -> MaintenanceRules {
+        MaintenanceRules {
             seal_delay: Duration::from_secs(30),
             reclaim_delay_max: Duration::from_secs(24 * 3600),
             may_arrange: true,

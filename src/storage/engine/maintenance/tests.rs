@@ -11,7 +11,7 @@ use crate::engine::block_rows::visit_blocks;
 use crate::engine::blocks::SealedBlock;
 use crate::engine::capacity::SortCapacity;
 use crate::engine::value_format::{SEALED, SPARE};
-use crate::engine::{Engine, EngineOptions, Frozen, Lifetime, MemoryDisk, UpkeepRules, Write, batch_rows};
+use crate::engine::{Engine, EngineOptions, Frozen, Lifetime, MaintenanceRules, MemoryDisk, Write, batch_rows};
 use crate::findings::Severity;
 use crate::keys::{self, Family, LogNumber};
 use ottla_base::env::Env;
@@ -28,12 +28,12 @@ fn options() -> EngineOptions {
 }
 
 /// Each ten logs are a topic. Those from 100 on expire after a minute, and those from 200 on after an hour.
-fn rules() -> UpkeepRules {
+fn rules() -> MaintenanceRules {
     let lifetime = |log: LogNumber| {
         let retention_ms = [-1, 60_000, 3_600_000][log as usize / 100];
         (log, Lifetime { topic: KafkaUuid((log / 10).into()), retention_ms, retention_bytes: -1, is_compacted: false })
     };
-    UpkeepRules { lifetimes: Arc::new(move || (0..300).map(lifetime).collect()), ..UpkeepRules::default() }
+    MaintenanceRules { lifetimes: Arc::new(move || (0..300).map(lifetime).collect()), ..MaintenanceRules::default() }
 }
 
 fn batch(base: i64, bytes: usize) -> Bytes {
@@ -194,7 +194,7 @@ async fn an_optional_rewrite_that_gives_way_does_not_extend_the_longest_delay() 
     };
     tokio::join!(rig.engine.keep_up(rules()), burst).0.unwrap();
     assert!(rig.engine.figures().dead_bytes > before.dead_bytes, "the rewrite has copied only a part of the file");
-    while rig.engine.keep_up(UpkeepRules { reclaim_delay_max: rules().seal_delay, ..rules() }).await.unwrap() {}
+    while rig.engine.keep_up(MaintenanceRules { reclaim_delay_max: rules().seal_delay, ..rules() }).await.unwrap() {}
     assert_eq!(rig.engine.figures().dead_bytes, 0);
 }
 
@@ -327,7 +327,7 @@ async fn with_planted_spare() -> (Rig, MemoryDisk) {
 async fn the_old_bytes_of_a_reused_file_go_when_producers_stop() {
     for logs in [30..30, 30..31] {
         let (rig, disk) = with_planted_spare().await;
-        while rig.engine.keep_up(UpkeepRules { seals_all: true, ..rules() }).await.unwrap() {}
+        while rig.engine.keep_up(MaintenanceRules { seals_all: true, ..rules() }).await.unwrap() {}
         rig.append(logs.clone(), 0..1, 10).await;
         assert_eq!((has_spare(&disk), holders(&disk).len()), (false, 2));
         rig.wait(70).await;

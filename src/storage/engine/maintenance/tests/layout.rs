@@ -72,7 +72,7 @@ async fn small_blocks_are_merged_and_each_is_copied_a_few_times() {
     let rig = Rig { engine: Engine::in_memory(&env, &MemoryDisk::new(), &options), env };
     for base in 0..100 {
         rig.append(0..5, base..base + 1, 100).await;
-        while rig.engine.keep_up(UpkeepRules { seals_all: true, ..rules() }).await.unwrap() {}
+        while rig.engine.keep_up(MaintenanceRules { seals_all: true, ..rules() }).await.unwrap() {}
         assert!(rig.blocks(2).len() <= 10, "{base}");
     }
     rig.wait(50).await;
