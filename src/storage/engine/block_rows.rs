@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::batch_rows::{BatchId, end_of_log, id_in, id_of, keys_after, log_of_id, tagged_key};
 use super::blocks::{BLOCK_ROW, SealedBlock};
-use super::cuts::outside;
+use super::range_tombstones::outside;
 use super::rows::{RowView, visit_decoded};
 use super::value_format::ValuePlace;
 use super::write::{Op, StorageFailure};
@@ -70,11 +70,11 @@ impl BlockRow {
     }
 
     /// What is left before a cut, and after it.
-    pub(super) fn around(&self, cut: &Range<BatchId>) -> [Option<BlockRow>; 2] {
+    pub(super) fn around(&self, tombstone: &Range<BatchId>) -> [Option<BlockRow>; 2] {
         let mut sides = [Vec::new(), Vec::new()];
         for block in &self.0 {
-            for ids in outside(block.ids.clone(), std::slice::from_ref(cut)) {
-                sides[usize::from(ids.start >= cut.end)].push(SealedBlock { ids, ..block.clone() });
+            for ids in outside(block.ids.clone(), std::slice::from_ref(tombstone)) {
+                sides[usize::from(ids.start >= tombstone.end)].push(SealedBlock { ids, ..block.clone() });
             }
         }
         sides.map(|blocks| (!blocks.is_empty()).then_some(BlockRow(blocks)))

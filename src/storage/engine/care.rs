@@ -18,7 +18,7 @@ use super::plan::{BatchSource, locate_all};
 use super::scrubbing::ScrubPace;
 use super::watched_file::is_disk_error;
 use super::write::{Op, StorageFailure, Write};
-use super::{blocks, cuts, reindexing, salvaging};
+use super::{blocks, range_tombstones, reindexing, salvaging};
 use crate::index_loss::{KeyGap, key_at};
 use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::Offset;
@@ -78,7 +78,7 @@ impl Engine {
     pub(crate) fn has_pending_deletion(&self) -> bool {
         let store = &self.0.store;
         self.0.write_queue.has_queued_deletion()
-            || !store.cuts.lock().is_empty()
+            || !store.range_tombstones.lock().is_empty()
             || store.is_reclaiming.load(Ordering::Relaxed)
             || store.is_flush_blocked.load(Ordering::Relaxed)
     }
@@ -176,7 +176,7 @@ impl Engine {
         // Otherwise memory is ahead of the rows.
         let is_flushed = self.failure().is_none();
         if is_flushed {
-            known.extend(store.cuts.lock().rows());
+            known.extend(store.range_tombstones.lock().rows());
         }
         salvaging::copy_rows(&*store.rows.view(), (store.files.folder(), to), &known, is_flushed)
     }
@@ -196,7 +196,7 @@ impl Engine {
         self.write_flushed(write)?;
         *self.0.store.first_sealing.lock() = sealing;
         self.0.figures.lock().is_converting = !sealing.is_converted;
-        let affected = [of_blocks, of_batches, ids(Family::Blocks, Some(cuts::CUT_ROW))].concat();
+        let affected = [of_blocks, of_batches, ids(Family::Blocks, Some(range_tombstones::TOMBSTONE_ROW))].concat();
         let split = |id: BatchId| (log_of_id(id), id as u64);
         Ok(affected.into_iter().map(|ids| split(ids.start)..=split(ids.end)).collect())
     }

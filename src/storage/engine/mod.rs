@@ -29,7 +29,6 @@ mod capacity;
 mod care;
 mod catalog;
 mod commit_delay;
-mod cuts;
 mod damaged_files;
 mod direct;
 mod direct_reads;
@@ -50,6 +49,7 @@ mod options;
 mod pending;
 mod plan;
 mod range_reads;
+mod range_tombstones;
 mod reads;
 mod reindexing;
 mod rocks;
@@ -418,7 +418,7 @@ impl Engine {
         let unsealed_bytes = store.values.backlog().1;
         let counted = *self.0.figures.lock();
         // A cut is work that the next run begins with.
-        let is_running = counted.is_running || !store.cuts.lock().is_empty();
+        let is_running = counted.is_running || !store.range_tombstones.lock().is_empty();
         StorageFigures { appended_bytes, value_log_bytes, index_bytes, unsealed_bytes, is_running, ..counted }
     }
 

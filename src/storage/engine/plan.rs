@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::batch_rows::{BatchId, BatchRow, key_of};
 use super::block_rows::{last_block, visit_blocks};
 use super::blocks::SealedBlock;
-use super::cuts::{outside, stored_cuts};
+use super::range_tombstones::{outside, stored_tombstones};
 use super::rows::{RowView, visit_decoded};
 use super::value_format::ValuePlace;
 use super::write::StorageFailure;
@@ -90,9 +90,9 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
         }
         true
     })?;
-    let cuts = if blocks.is_empty() { Vec::new() } else { stored_cuts(view, &(ids.start..end))? };
+    let range_tombstones = if blocks.is_empty() { Vec::new() } else { stored_tombstones(view, &(ids.start..end))? };
     // Rows of sealed batches may still have to be skipped one by one, so they are not searched for a mere read-ahead.
-    let ahead = if cuts.is_empty() { first_beyond(&blocks, limits.block_bytes) } else { None };
+    let ahead = if range_tombstones.is_empty() { first_beyond(&blocks, limits.block_bytes) } else { None };
     let mut located = Vec::new();
     let mut bytes = 0;
     visit_decoded(
@@ -113,7 +113,7 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     )?;
     if !blocks.is_empty() {
         for block in blocks {
-            let parts = outside(block.ids.start.max(ids.start)..block.ids.end.min(end), &cuts);
+            let parts = outside(block.ids.start.max(ids.start)..block.ids.end.min(end), &range_tombstones);
             located.extend(parts.into_iter().map(|ids| BatchSource::Block(SealedBlock { ids, ..block.clone() })));
         }
         located.sort_by_key(|located| located.ids().start);
@@ -180,15 +180,15 @@ pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Optio
         })?;
         let Some(block) = block.filter(|_| row.is_none()) else { return Ok(row.or(found)) };
         let searched = from..block.ids.end.min(ids.end);
-        let cuts = stored_cuts(view, &(from..ids.end))?;
-        let parts = outside(searched, &cuts);
+        let range_tombstones = stored_tombstones(view, &(from..ids.end))?;
+        let parts = outside(searched, &range_tombstones);
         // A part may hold no batch, unless it has the first or the last of its block.
         if parts.iter().any(|part| part.contains(&block.first) || part.contains(&block.last)) {
             return Ok(Some(from));
         }
         found = parts.first().map(|part| part.start).or(found);
         // A cut may hide very many blocks, but only a row can lie under it.
-        let hidden = cuts.first().map_or(from, |cut| cut.start.clamp(ids.start, from));
+        let hidden = range_tombstones.first().map_or(from, |tombstone| tombstone.start.clamp(ids.start, from));
         view.visit_last(Family::Batches, (key_of(hidden), key_of(from)), &mut |key, value| {
             row = BatchRow::decode(key, value).map(|(id, _)| id);
             false

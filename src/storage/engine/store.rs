@@ -18,7 +18,6 @@ use tokio::time::Instant;
 
 use super::capacity::SortCapacity;
 use super::catalog::Sealing;
-use super::cuts::Cuts;
 use super::direct::Appender;
 use super::direct_reads::DirectReads;
 use super::disk::Disk;
@@ -29,6 +28,7 @@ use super::io_watch::IoWatch;
 use super::known_blocks::KnownBlocks;
 use super::options::EngineOptions;
 use super::pending::{self, NewBatchRows, PendingRows, is_append};
+use super::range_tombstones::RangeTombstones;
 use super::rocks::MEMTABLE_BYTES;
 use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
@@ -70,7 +70,7 @@ pub(super) struct Store {
     pub rows: Box<dyn RowStore>,
     pub values: ValueLog,
     pub files: DataFiles,
-    pub cuts: Mutex<Cuts>,
+    pub range_tombstones: Mutex<RangeTombstones>,
     pub known_blocks: Mutex<KnownBlocks>,
     pub direct_reads: DirectReads,
     pub held: HeldValues,
@@ -147,7 +147,7 @@ impl Store {
         });
         let values = values.map_err(io_failed("value log"))?;
         let is_new = unflushed == 0;
-        let cuts = Cuts::load(&*rows.view())?;
+        let range_tombstones = RangeTombstones::load(&*rows.view())?;
         let first_sealing = if is_new { Sealing::first(true) } else { Sealing::read(&*rows.view())? };
         let file_bytes = options.value_file_bytes_max;
         let capacity = SortCapacity::new(file_bytes, sorting_bytes(&env.memory().shares()) as u64);
@@ -156,7 +156,7 @@ impl Store {
             rows,
             files: DataFiles::new(disk, folder, options.direct, IoScheduler::new(env, has_threads), values.end().file),
             values,
-            cuts: Mutex::new(cuts),
+            range_tombstones: Mutex::new(range_tombstones),
             known_blocks: Mutex::default(),
             direct_reads: DirectReads::new(env),
             held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
@@ -196,7 +196,7 @@ impl Store {
         let mut is_appends = true;
         for write in writes.iter_mut().filter(|write| !is_append(write)) {
             is_appends = false;
-            write.ops = self.cuts.lock().expand(std::mem::take(&mut write.ops));
+            write.ops = self.range_tombstones.lock().expand(std::mem::take(&mut write.ops));
         }
         let mut batches = Vec::new();
         let group = self.values.place(may_overlap, |position| {

@@ -19,22 +19,22 @@ const STEP_BLOCKS: usize = 16 * STEP_ROWS;
 const STEP_FILES: usize = 64;
 
 /// Removes the blocks under the cuts that there are now, and those cuts. Returns false if there were none.
-pub(super) async fn apply_cuts(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
-    let mut cuts = work.store.cuts.lock().all();
-    let any = !cuts.is_empty();
+pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
+    let mut range_tombstones = work.store.range_tombstones.lock().all();
+    let any = !range_tombstones.is_empty();
     work.store.is_reclaiming.fetch_or(any, Ordering::Relaxed);
-    cuts.reverse();
-    while !cuts.is_empty() {
+    range_tombstones.reverse();
+    while !range_tombstones.is_empty() {
         let mut edits = Edits::default();
         let mut rows = 0;
         // Two cuts may meet one row, and the second has to see what the first has left of it.
         let mut left = None;
         while rows < STEP_ROWS
-            && let Some(cut) = cuts.pop()
+            && let Some(tombstone) = range_tombstones.pop()
         {
-            let (count, end) = apply_cut(work, &cut, &mut left, &mut edits)?;
+            let (count, end) = apply_tombstone(work, &tombstone, &mut left, &mut edits)?;
             rows += 1 + count;
-            cuts.extend((end < cut.end).then_some(end..cut.end));
+            range_tombstones.extend((end < tombstone.end).then_some(end..tombstone.end));
         }
         work.note_rows(rows);
         work.commit(ledger, edits).await?;
@@ -45,20 +45,20 @@ pub(super) async fn apply_cuts(work: &mut Work<'_>, ledger: &mut Ledger) -> Resu
 
 /// Removes the first rows under `cut`. Returns their number, and where the rest of the cut begins. `left` is the part
 /// of a row that is left behind the previous cut of this commit.
-fn apply_cut(
+fn apply_tombstone(
     work: &Work<'_>,
-    cut: &Range<BatchId>,
+    tombstone: &Range<BatchId>,
     left: &mut Option<BlockRow>,
     edits: &mut Edits,
 ) -> Result<(usize, BatchId), StorageFailure> {
     let mut rows = Vec::new();
     let mut blocks = 0;
-    let mut end = cut.end;
-    visit_block_rows(&*work.store.view()?, cut, &mut |row| {
+    let mut end = tombstone.end;
+    visit_block_rows(&*work.store.view()?, tombstone, &mut |row| {
         let row = left.take_if(|left| left.ids().end == row.ids().end).unwrap_or(row);
         blocks += row.blocks().len();
         let is_last = rows.len() + 1 == STEP_ROWS || blocks >= STEP_BLOCKS;
-        end = if is_last { row.ids().end.min(cut.end) } else { cut.end };
+        end = if is_last { row.ids().end.min(tombstone.end) } else { tombstone.end };
         rows.push(row);
         !is_last
     })?;
@@ -67,7 +67,7 @@ fn apply_cut(
         edits.ops.push(Op::DeleteRange(Family::Blocks, from, to));
     }
     for row in &rows {
-        let parts = row.around(cut);
+        let parts = row.around(tombstone);
         edits.ops.extend(parts.iter().flatten().map(BlockRow::put));
         let kept = parts.iter().flatten().filter(|_| !sabotage::on(sabotage::LiveMiscounted));
         let file = edits.file(work, row.file())?;
@@ -75,7 +75,7 @@ fn apply_cut(
         file.note_deletion(work.env.wall_ms());
         [_, *left] = parts;
     }
-    edits.ops.push(Op::Uncut(key_of(cut.start), key_of(end)));
+    edits.ops.push(Op::Uncut(key_of(tombstone.start), key_of(end)));
     Ok((rows.len(), end))
 }
 

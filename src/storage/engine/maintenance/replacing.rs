@@ -27,11 +27,11 @@ pub(super) struct Replaceable {
     pub due: Vec<FileNumber>,
 }
 
-/// Advances the replacement of every damaged file. `has_cut`: batches were deleted or replaced since the last call.
+/// Advances the replacement of every damaged file. `has_applied_tombstones`: batches were deleted or replaced since the last call.
 pub(super) async fn replace_damaged(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
-    has_cut: bool,
+    has_applied_tombstones: bool,
 ) -> Result<Replaceable, StorageFailure> {
     let damage = work.store.files.damage();
     let mut replaceable = Replaceable::default();
@@ -43,7 +43,7 @@ pub(super) async fn replace_damaged(
                 located += 1;
                 locate(work, ledger, file).await?
             }
-            Some(batches) if has_cut => still_in(work, file, batches)?,
+            Some(batches) if has_applied_tombstones => still_in(work, file, batches)?,
             Some(batches) => batches,
         };
         let is_free = batches.is_empty();

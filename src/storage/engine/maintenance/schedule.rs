@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::garbage::{GarbageJudge, RewriteReason, expires_soon};
 use super::merging::{MergeScope, files_to_merge};
 use super::purging::Purge;
-use super::reclaiming::{apply_cuts, delete_dead_files};
+use super::reclaiming::{apply_tombstones, delete_dead_files};
 use super::replacing::replace_damaged;
 use super::rewriting::{is_read_whole, rewrite};
 use super::sealing_schedule::SealingSchedule;
@@ -95,7 +95,7 @@ impl StorageMaintenance {
         publish(ledger);
         work.store.is_reclaiming.fetch_and(!matches!(outcome, Ok(false)), Ordering::Relaxed);
         if outcome.is_err() {
-            ledger.has_cut = true;
+            ledger.has_applied_tombstones = true;
             self.schedule.sealing.forget_survey();
         }
         outcome
@@ -108,9 +108,9 @@ impl MaintenanceSchedule {
         self.follow_load(work, ledger)?;
         // On a full disk no cut can be applied until this has made room.
         delete_dead_files(work, ledger).await?;
-        if apply_cuts(work, ledger).await? {
+        if apply_tombstones(work, ledger).await? {
             self.sealing.is_suspect = true;
-            ledger.has_cut = true;
+            ledger.has_applied_tombstones = true;
         }
         delete_dead_files(work, ledger).await?;
         self.replace_damaged(work, ledger).await?;
@@ -151,8 +151,8 @@ impl MaintenanceSchedule {
 
     /// Plans the sealing or the rewrite of the damaged files that no longer hold a damaged live batch.
     async fn replace_damaged(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
-        let replaceable = replace_damaged(work, ledger, ledger.has_cut).await?;
-        ledger.has_cut = false;
+        let replaceable = replace_damaged(work, ledger, ledger.has_applied_tombstones).await?;
+        ledger.has_applied_tombstones = false;
         replaceable.due.iter().for_each(|file| _ = self.postponed.remove(file));
         replaceable.unsealed.into_iter().for_each(|last| self.sealing.hurry(last, work.env.now()));
         Ok(())

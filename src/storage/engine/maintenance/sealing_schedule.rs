@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::placement::busy_logs;
-use super::reclaiming::apply_cuts;
+use super::reclaiming::apply_tombstones;
 use super::sealing::{remove_value_files, seal_files, seal_rows};
 use super::survey::{Holdings, IN_ROWS, survey};
 use super::work::{Edits, Ledger, Work};
@@ -186,9 +186,9 @@ impl SealingSchedule {
         }
         let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(false) };
-        if apply_cuts(work, ledger).await? {
+        if apply_tombstones(work, ledger).await? {
             self.is_suspect = true;
-            ledger.has_cut = true;
+            ledger.has_applied_tombstones = true;
         }
         let needs_oldest = trigger != SealingTrigger::Closed && !is_last_wanted;
         let needed_end = match seals_rows {

@@ -44,7 +44,7 @@ pub(super) struct Ledger {
     /// The tiers of those files in which a merge may be due.
     pub changed_tiers: BTreeSet<u32>,
     /// Cuts were applied since the damaged files were last looked at.
-    pub has_cut: bool,
+    pub has_applied_tombstones: bool,
     /// Value files that could not be read. They are sealed in place, so that they hold up no other.
     pub unreadable: BTreeSet<FileNumber>,
     /// How many dead value files are kept as spares.
@@ -101,7 +101,7 @@ impl Ledger {
             fragments: BTreeMap::new(),
             has_new_fragments: false,
             changed_tiers: BTreeSet::new(),
-            has_cut: false,
+            has_applied_tombstones: false,
             unreadable: BTreeSet::new(),
             spares_wanted: 0,
         };
@@ -184,7 +184,7 @@ impl CopyJob {
     fn is_behind(&self, work: &Work<'_>) -> bool {
         let is_slow = work.class == IoClass::Optional && work.env.now() >= self.begun + OPTIONAL_TIME_MAX;
         work.store.appended_bytes() - self.appended_bytes > self.bytes.max(work.file_bytes())
-            || (is_slow && !work.store.cuts.lock().is_empty())
+            || (is_slow && !work.store.range_tombstones.lock().is_empty())
     }
 
     pub(super) fn complete(self, work: &Work<'_>) {

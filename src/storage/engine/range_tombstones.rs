@@ -18,17 +18,22 @@ use super::write::{Op, StorageFailure};
 use crate::keys::{Family, Key};
 use ottla_base::sabotage;
 
-pub(super) const CUT_ROW: u8 = 2;
+pub(super) const TOMBSTONE_ROW: u8 = 2;
 /// A cut over several logs has a tag of its own, so that a search for the others can end with its log.
-const WIDE_CUT_ROW: u8 = 6;
+const WIDE_TOMBSTONE_ROW: u8 = 6;
 
 /// The cuts as they will be once the lane has written all that it has taken: the start of each by its end.
 #[derive(Default)]
-pub(super) struct Cuts(BTreeMap<BatchId, BatchId>);
+pub(super) struct RangeTombstones(BTreeMap<BatchId, BatchId>);
 
-impl Cuts {
-    pub(super) fn load(view: &dyn RowView) -> Result<Cuts, StorageFailure> {
-        Ok(Cuts(stored_cuts(view, &(0..ID_END))?.into_iter().map(|cut| (cut.end, cut.start)).collect()))
+impl RangeTombstones {
+    pub(super) fn load(view: &dyn RowView) -> Result<RangeTombstones, StorageFailure> {
+        Ok(RangeTombstones(
+            stored_tombstones(view, &(0..ID_END))?
+                .into_iter()
+                .map(|tombstone| (tombstone.end, tombstone.start))
+                .collect(),
+        ))
     }
 
     pub(super) fn all(&self) -> Vec<Range<BatchId>> {
@@ -38,7 +43,7 @@ impl Cuts {
     /// The rows of all cuts.
     pub(super) fn rows(&self) -> Vec<Op> {
         let mut ops = Vec::new();
-        self.all().into_iter().for_each(|cut| Cuts::default().put(cut, &mut ops));
+        self.all().into_iter().for_each(|tombstone| RangeTombstones::default().put(tombstone, &mut ops));
         ops
     }
 
@@ -70,7 +75,7 @@ impl Cuts {
 
     fn overlapping(&self, ids: &Range<BatchId>) -> Vec<Range<BatchId>> {
         let later = self.0.range(ids.start + 1..).map(|(end, start)| *start..*end);
-        later.take_while(|cut| cut.start < ids.end).collect()
+        later.take_while(|tombstone| tombstone.start < ids.end).collect()
     }
 
     fn add(&mut self, mut ids: Range<BatchId>, ops: &mut Vec<Op>) {
@@ -79,70 +84,76 @@ impl Cuts {
         }
         // Cuts that touch are joined, unless that is at the end of a log.
         let step = |id: BatchId| BatchId::from(id as u64 != 0);
-        for cut in self.overlapping(&(ids.start - step(ids.start)..ids.end + step(ids.end))) {
-            ids = ids.start.min(cut.start)..ids.end.max(cut.end);
-            self.delete(&cut, ops);
+        for tombstone in self.overlapping(&(ids.start - step(ids.start)..ids.end + step(ids.end))) {
+            ids = ids.start.min(tombstone.start)..ids.end.max(tombstone.end);
+            self.delete(&tombstone, ops);
         }
         self.put(ids, ops);
     }
 
     fn remove(&mut self, ids: &Range<BatchId>, ops: &mut Vec<Op>) {
-        for cut in self.overlapping(ids) {
-            self.delete(&cut, ops);
-            outside(cut, std::slice::from_ref(ids)).into_iter().for_each(|rest| self.put(rest, ops));
+        for tombstone in self.overlapping(ids) {
+            self.delete(&tombstone, ops);
+            outside(tombstone, std::slice::from_ref(ids)).into_iter().for_each(|rest| self.put(rest, ops));
         }
     }
 
     /// Deletes the rows in `ids`, except under cuts: rows there are newer than the blocks that replace the others.
     fn delete_rows(&self, ids: Range<BatchId>, ops: &mut Vec<Op>) {
-        let cuts = if sabotage::on(sabotage::SealedOverCut) { Vec::new() } else { self.overlapping(&ids) };
-        ops.extend(outside(ids, &cuts).into_iter().map(|ids| match ids.end - ids.start {
+        let range_tombstones = if sabotage::on(sabotage::SealedOverCut) { Vec::new() } else { self.overlapping(&ids) };
+        ops.extend(outside(ids, &range_tombstones).into_iter().map(|ids| match ids.end - ids.start {
             1 => Op::Delete(Family::Batches, key_of(ids.start)),
             _ => Op::DeleteRange(Family::Batches, key_of(ids.start), key_of(ids.end)),
         }));
     }
 
-    fn put(&mut self, cut: Range<BatchId>, ops: &mut Vec<Op>) {
-        self.0.insert(cut.end, cut.start);
+    fn put(&mut self, tombstone: Range<BatchId>, ops: &mut Vec<Op>) {
+        self.0.insert(tombstone.end, tombstone.start);
         if !sabotage::on(sabotage::CutNotStored) {
-            let start = Bytes::copy_from_slice(key_of(cut.start).as_slice());
-            ops.push(Op::Put(Family::Blocks, key_of_cut(&cut), start));
+            let start = Bytes::copy_from_slice(key_of(tombstone.start).as_slice());
+            ops.push(Op::Put(Family::Blocks, key_of_tombstone(&tombstone), start));
         }
     }
 
-    fn delete(&mut self, cut: &Range<BatchId>, ops: &mut Vec<Op>) {
-        self.0.remove(&cut.end);
-        ops.push(Op::Delete(Family::Blocks, key_of_cut(cut)));
+    fn delete(&mut self, tombstone: &Range<BatchId>, ops: &mut Vec<Op>) {
+        self.0.remove(&tombstone.end);
+        ops.push(Op::Delete(Family::Blocks, key_of_tombstone(tombstone)));
     }
 }
 
-fn key_of_cut(cut: &Range<BatchId>) -> Key {
-    tagged_key(if cut.end > end_of_log(cut.start) { WIDE_CUT_ROW } else { CUT_ROW }, cut.end)
+fn key_of_tombstone(tombstone: &Range<BatchId>) -> Key {
+    tagged_key(
+        if tombstone.end > end_of_log(tombstone.start) { WIDE_TOMBSTONE_ROW } else { TOMBSTONE_ROW },
+        tombstone.end,
+    )
 }
 
 /// The stored cuts that overlap `ids`, in order.
-pub(super) fn stored_cuts(view: &dyn RowView, ids: &Range<BatchId>) -> Result<Vec<Range<BatchId>>, StorageFailure> {
+pub(super) fn stored_tombstones(
+    view: &dyn RowView,
+    ids: &Range<BatchId>,
+) -> Result<Vec<Range<BatchId>>, StorageFailure> {
     let decode = |key: &[u8], row: &[u8]| (key.len() == 13 && row.len() == 12).then(|| id_of(row)..id_of(&key[1..]));
-    let mut cuts = Vec::new();
-    for (tag, end) in [(CUT_ROW, end_of_log(ids.end.saturating_sub(1))), (WIDE_CUT_ROW, ID_END)] {
-        visit_decoded(view, (Family::Blocks, keys_after(tag, &(ids.start..end))), decode, |cut| {
-            let overlaps = cut.start < ids.end;
-            cuts.extend(overlaps.then_some(cut));
+    let mut range_tombstones = Vec::new();
+    for (tag, end) in [(TOMBSTONE_ROW, end_of_log(ids.end.saturating_sub(1))), (WIDE_TOMBSTONE_ROW, ID_END)] {
+        visit_decoded(view, (Family::Blocks, keys_after(tag, &(ids.start..end))), decode, |tombstone| {
+            let overlaps = tombstone.start < ids.end;
+            range_tombstones.extend(overlaps.then_some(tombstone));
             overlaps
         })?;
     }
-    cuts.sort_by_key(|cut| cut.start);
-    Ok(cuts)
+    range_tombstones.sort_by_key(|tombstone| tombstone.start);
+    Ok(range_tombstones)
 }
 
-/// The parts of `ids` that none of the ordered `cuts` covers.
-pub(super) fn outside(mut ids: Range<BatchId>, cuts: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
+/// The parts of `ids` that none of the ordered `range_tombstones` covers.
+pub(super) fn outside(mut ids: Range<BatchId>, range_tombstones: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
     let mut parts = Vec::new();
-    let first = cuts.partition_point(|cut| cut.end <= ids.start);
+    let first = range_tombstones.partition_point(|tombstone| tombstone.end <= ids.start);
     let end = ids.end;
-    for cut in cuts[first..].iter().take_while(|cut| cut.start < end) {
-        parts.push(ids.start..cut.start);
-        ids.start = cut.end;
+    for tombstone in range_tombstones[first..].iter().take_while(|tombstone| tombstone.start < end) {
+        parts.push(ids.start..tombstone.start);
+        ids.start = tombstone.end;
     }
     parts.push(ids);
     parts.retain(|part| !part.is_empty());
