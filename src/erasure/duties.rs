@@ -193,8 +193,9 @@ impl Duties {
 
     /// The manifest outlives `ottla.tier.url`. The broker that would keep the tier then reports that none does.
     async fn give_up_tier(&mut self, image: &ClusterImage) {
-        let keeper = || maintenance_broker(&image.brokers);
-        let is_due = !self.has_tier && ottla_metadata::has_bucket(image) && keeper() == Some(self.partitions.node());
+        let maintainer = || maintenance_broker(&image.brokers);
+        let is_due =
+            !self.has_tier && ottla_metadata::has_bucket(image) && maintainer() == Some(self.partitions.node());
         self.given_up = image.orders.open_in_tier().next().filter(|_| is_due).map(|state| state.order.id);
         let Some(job) = self.given_up else { return };
         let work = JobWork { is_given_up: true, ..JobWork::default() };

@@ -84,7 +84,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         scope,
         indexed: &indexed,
         exists: &exists,
-        keeper: parts.partitions.node(),
+        maintainer: parts.partitions.node(),
         local: &local,
     };
     let mut wanted = WantedManifest::of(&sources);

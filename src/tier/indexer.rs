@@ -71,7 +71,7 @@ impl Indexer {
             )));
         }
         if runs <= kept + kept / EXCESS_SHARE
-            || !parts.is_keeper(&image)
+            || !parts.is_maintainer(&image)
             || !has_indexes(&image)
             || indexes.has_cut_spans()
             || has_records_only_on_disks(parts, &image)

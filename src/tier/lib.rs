@@ -6,7 +6,7 @@
 //! * `fetch_back` downloads tiered data to the local disks when a topic's settings request it.
 //!
 //! On the maintenance broker, which the code calls the *keeper*:
-//! * `keeper` writes restore points and deletes objects.
+//! * `maintainer` writes restore points and deletes objects.
 //! * `auditor` compares the bucket with the manifest, and reports completed erasure and key jobs.
 //! * `indexer` moves old runs from the manifest into index objects.
 //!
@@ -24,8 +24,8 @@ mod copies;
 mod fetch_back;
 mod index_edit;
 mod indexer;
-mod keeper;
 mod key_audit;
+mod maintainer;
 mod ownership;
 mod pack_keys;
 mod reclaimer;
@@ -55,8 +55,8 @@ pub fn start(parts: &TierParts) {
     start_task(parts, |parts, mut uploader: uploader::Uploader| {
         Box::pin(async move { (uploader.round(&parts).await, uploader) })
     });
-    start_task(parts, |parts, mut keeper: keeper::Keeper| {
-        Box::pin(async move { (keeper.round(&parts).await, keeper) })
+    start_task(parts, |parts, mut maintainer: maintainer::TierMaintainer| {
+        Box::pin(async move { (maintainer.round(&parts).await, maintainer) })
     });
     start_task(parts, |parts, mut reclaimer: reclaimer::Reclaimer| {
         Box::pin(async move { (reclaimer.round(&parts).await, reclaimer) })

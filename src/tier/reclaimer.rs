@@ -130,13 +130,13 @@ impl Reclaimer {
         search: Option<&PackSearch>,
     ) -> Result<bool, TierError> {
         let Some(search) = search else { return Ok(false) };
-        let is_keeper = parts.is_keeper(image);
+        let is_maintainer = parts.is_maintainer(image);
         let is_mine = parts.share(image);
         let deadline = parts.env.now() + SEARCH_TIME_MAX;
         let mut waiting: Vec<(u32, PackId, Pack)> = {
             let findings = parts.findings.lock();
             let committed = image.tier.packs().filter(|(id, pack)| {
-                let is_mine = if pack.is_dead() { is_keeper } else { is_mine(id.0) };
+                let is_mine = if pack.is_dead() { is_maintainer } else { is_mine(id.0) };
                 pack.state == PackState::Committed && is_mine && !findings.condemned.contains(id)
             });
             committed
@@ -175,10 +175,10 @@ impl Reclaimer {
 
     /// The runs to rewrite, the most urgent first.
     fn plan(&mut self, parts: &TierParts, image: &ClusterImage, is_survey: bool) -> Vec<RunGroup> {
-        let is_keeper = parts.is_keeper(image);
+        let is_maintainer = parts.is_maintainer(image);
         let is_mine = parts.share(image);
         let now_ms = parts.env.wall_ms();
-        if is_keeper && parts.packs().keys().root().is_some() {
+        if is_maintainer && parts.packs().keys().root().is_some() {
             self.unwanted.extend(plain_packs(&image.tier, |topic| is_encrypted(parts, image, topic)));
         }
         let age_max = parts.garbage_age_max();
@@ -197,7 +197,7 @@ impl Reclaimer {
             let job = image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order);
             (!condemned.contains(&id), job, id, runs[0].position)
         });
-        if is_keeper && (is_survey || self.has_rewritten) {
+        if is_maintainer && (is_survey || self.has_rewritten) {
             let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
             let mut known = BTreeMap::new();
             let limits = |topic| *known.entry(topic).or_insert_with(|| run_limits(&parts.settings_of(image, topic)));

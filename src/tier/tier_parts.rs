@@ -84,7 +84,7 @@ impl TierParts {
     }
 
     /// True if this is the active broker with the lowest id.
-    pub(crate) fn is_keeper(&self, image: &ClusterImage) -> bool {
+    pub(crate) fn is_maintainer(&self, image: &ClusterImage) -> bool {
         maintenance_broker(&image.brokers) == Some(self.partitions.node()) && self.is_registered(image)
     }
 

@@ -18,14 +18,14 @@ use ottla_metadata::{
 };
 
 /// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
-/// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active. `jobs` are those of
+/// its logs to those of `newer`. `maintainer` leads a partition none of whose brokers is active. `jobs` are those of
 /// `newer`, with the archived ones.
 pub fn records(
     (own, newer): (&ClusterImage, &ClusterImage),
     jobs: &Jobs,
     config: &Config,
     extends: bool,
-    keeper: BrokerId,
+    maintainer: BrokerId,
 ) -> Vec<Vec<ClusterRecord>> {
     let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
     let tiered = || newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id));
@@ -50,7 +50,13 @@ pub fn records(
             }
             known => {
                 adopted.insert(topic.id);
-                groups.push(topic_records(own, (newer, topic), config, known.map(|it| it.partitions.len()), keeper));
+                groups.push(topic_records(
+                    own,
+                    (newer, topic),
+                    config,
+                    known.map(|it| it.partitions.len()),
+                    maintainer,
+                ));
             }
         }
     }
@@ -99,7 +105,7 @@ fn topic_records(
     (newer, topic): (&ClusterImage, &Topic),
     config: &Config,
     known: Option<usize>,
-    keeper: BrokerId,
+    maintainer: BrokerId,
 ) -> Vec<MetadataRecord> {
     let name = topic.name.to_string();
     let mut records =
@@ -124,16 +130,16 @@ fn topic_records(
     records.extend(added.map(|(index, it)| MetadataRecord::Partition {
         topic: topic.id,
         index,
-        registration: placed(own, it, keeper),
+        registration: placed(own, it, maintainer),
     }));
     records
 }
 
 /// The partition on those of its brokers that `own` knows. One that was in sync leads, if one is active.
-fn placed(own: &ClusterImage, old: &PartitionRegistration, keeper: BrokerId) -> PartitionRegistration {
+fn placed(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
     let mut replicas: Vec<BrokerId> =
         old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
-    let leader = old.isr.iter().chain(&replicas).copied().find(|id| own.brokers.is_active(*id)).unwrap_or(keeper);
+    let leader = old.isr.iter().chain(&replicas).copied().find(|id| own.brokers.is_active(*id)).unwrap_or(maintainer);
     replicas.extend((!replicas.contains(&leader)).then_some(leader));
     let after = |epoch: i32| epoch.saturating_add(EPOCH_STRIDE).max(own.index.controller_epoch);
     PartitionRegistration {

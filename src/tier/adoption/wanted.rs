@@ -30,7 +30,7 @@ pub struct AdoptionSources<'a> {
     pub indexed: &'a BTreeSet<PackId>,
     /// True if the bucket has the pack.
     pub exists: &'a (dyn Fn(PackId) -> bool + Sync),
-    pub keeper: BrokerId,
+    pub maintainer: BrokerId,
     /// The offsets that it has of a partition.
     pub local: &'a (dyn Fn(TopicIdPartition) -> Option<Range<Offset>> + Sync),
 }
@@ -113,7 +113,7 @@ impl WantedLog {
             let end = self.runs[first].from.max(local_start);
             let leader = partition.and_then(|it| it.leader);
             // Another leader may lack the records of a run that exists.
-            let undoes_deletion = end < deleted_to && leader == Some(sources.keeper);
+            let undoes_deletion = end < deleted_to && leader == Some(sources.maintainer);
             if undoes_deletion || self.runs[first..].iter().all(is_only_local) {
                 self.end = end;
                 self.runs = cut_runs(&self.runs, end);

@@ -33,7 +33,7 @@ const DELETIONS_AT_ONCE: usize = 16;
 
 /// What is due in one round.
 #[derive(Default)]
-struct KeeperPlan {
+struct MaintainerPlan {
     /// The begun packs to abandon.
     overdue: Vec<PackId>,
     /// The packs to delete: those that no restore point needs, and those that a job needs deleted.
@@ -47,20 +47,20 @@ struct KeeperPlan {
 
 /// What the keeper remembers between rounds. A new one needs none of it.
 #[derive(Default)]
-pub struct Keeper {
+pub struct TierMaintainer {
     ownership: Ownership,
     points: RestorePoints,
     /// Since when each pack has been begun, or dead.
     watched: BTreeMap<PackId, (PackState, Instant)>,
 }
 
-impl Keeper {
+impl TierMaintainer {
     /// Returns the pause before the next round.
     pub async fn round(&mut self, parts: &TierParts) -> Duration {
         let image = parts.metadata.image();
         let meters = parts.tier.meters();
-        if !parts.is_keeper(&image) {
-            *self = Keeper::default();
+        if !parts.is_maintainer(&image) {
+            *self = TierMaintainer::default();
             parts.findings.lock().generation = None;
             meters.set_restore_point_ms(None);
             parts.note(TierWork::Keep, &Ok(()));
@@ -124,7 +124,7 @@ impl Keeper {
         outcome?.or(self.points.failure()).map_or(Ok(has_more), Err)
     }
 
-    fn plan(&mut self, parts: &TierParts, image: &ClusterImage) -> KeeperPlan {
+    fn plan(&mut self, parts: &TierParts, image: &ClusterImage) -> MaintainerPlan {
         let now = parts.env.now();
         let delay = parts.delete_delay();
         let findings = parts.findings.lock();
@@ -135,7 +135,7 @@ impl Keeper {
         self.watched = watched.collect();
         let open: Vec<&Job> = image.orders.open_in_tier().map(|state| &*state.order).collect();
         let newest_removal = open.iter().rfind(|job| removes_records(job)).map_or(0, |job| job.id);
-        let mut plan = KeeperPlan::default();
+        let mut plan = MaintainerPlan::default();
         for (id, (state, since)) in &self.watched {
             let age = now - *since;
             let is_awaited = image.tier.pack(*id).is_some_and(|it| it.order < newest_removal);
