@@ -25,7 +25,7 @@ pub const MOVES_NAMED_MAX: usize = 100_000;
 /// Asks for the work as it is, or as it would be with further orders.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BalancingInquiry {
+pub struct BalancingRequest {
     /// As if these brokers were draining too.
     pub drain: Vec<i32>,
     /// As if a run had been started.
@@ -36,7 +36,7 @@ pub struct BalancingInquiry {
     pub moves_named: usize,
 }
 
-impl Inquiry for BalancingInquiry {
+impl Inquiry for BalancingRequest {
     const NAME: &'static str = "balancing";
     type Answer = BalancingReport;
 }

@@ -11,7 +11,7 @@ use crate::Inquiry;
 /// among those of the asker's own principal.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClientsInquiry {
+pub struct ClientsRequest {
     /// They have written or read this topic. Their other topics are left out.
     pub topic: Option<String>,
     pub principal: Option<String>,
@@ -21,7 +21,7 @@ pub struct ClientsInquiry {
     pub topics_max: Option<usize>,
 }
 
-impl Inquiry for ClientsInquiry {
+impl Inquiry for ClientsRequest {
     const NAME: &'static str = "clients";
     type Answer = NodeClients;
 }

@@ -17,11 +17,11 @@ const JOINED_FAILURES_MS: u64 = 600_000;
 
 /// Requests the state of the partitions of a delay topic that a broker leads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DelaysInquiry {
+pub struct DelaysRequest {
     pub topic: String,
 }
 
-impl Inquiry for DelaysInquiry {
+impl Inquiry for DelaysRequest {
     const NAME: &'static str = "delays";
     type Answer = Vec<DelayedPartition>;
 }
@@ -29,11 +29,11 @@ impl Inquiry for DelaysInquiry {
 /// Requests the delay topics whose records reach `target`, directly or through other delay topics. The direct ones come
 /// first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DelaySourcesInquiry {
+pub struct DelaySourcesRequest {
     pub target: String,
 }
 
-impl Inquiry for DelaySourcesInquiry {
+impl Inquiry for DelaySourcesRequest {
     const NAME: &'static str = "delay-sources";
     type Answer = Vec<String>;
 }
@@ -107,11 +107,11 @@ impl DeliveryProgress {
 
 /// Requests what a broker knows of the retries of a share group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ShareRetriesInquiry {
+pub struct ShareRetriesRequest {
     pub group: String,
 }
 
-impl Inquiry for ShareRetriesInquiry {
+impl Inquiry for ShareRetriesRequest {
     const NAME: &'static str = "share-retries";
     type Answer = ShareRetries;
 }

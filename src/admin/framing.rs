@@ -6,7 +6,7 @@
 //! ```
 
 /// The key of the API, beside that of the quorum. It has the one version 0, and is served on the listeners of brokers.
-pub const INQUIRY_API: i16 = 1001;
+pub const ADMIN_API: i16 = 1001;
 
 /// ApiVersions names the API only to a client with this software name, so that it stays Kafka's for all others.
 pub const INQUIRING_SOFTWARE: &str = "ottla";

@@ -21,7 +21,7 @@ const FILTER_WORDS_MAX: usize = 16;
 /// Requests the first `limit` groups of a coordinator that sort after `after`.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct GroupPageInquiry {
+pub struct GroupPageRequest {
     /// Only the groups that read this topic, with their lag in it alone.
     pub topic: Option<String>,
     /// Words that must all occur in a group's ID, type, state, topics, trend or troubles, in any case.
@@ -32,7 +32,7 @@ pub struct GroupPageInquiry {
     pub limit: usize,
 }
 
-impl Inquiry for GroupPageInquiry {
+impl Inquiry for GroupPageRequest {
     const NAME: &'static str = "group-page";
     type Answer = GroupPage;
 }
@@ -75,7 +75,7 @@ pub struct GroupCounts {
     pub troubled: [usize; 4],
 }
 
-impl GroupPageInquiry {
+impl GroupPageRequest {
     /// The order of the list.
     pub fn compare(&self, a: &GroupOverview, b: &GroupOverview) -> Ordering {
         let ascending = match self.sort {
@@ -99,39 +99,39 @@ impl From<GroupPage> for CoordinatedGroups {
 
 impl GroupPage {
     /// Counts further groups of one coordinator, and keeps the rows that belong on the page.
-    pub fn add(&mut self, inquiry: &GroupPageInquiry, groups: impl IntoIterator<Item = GroupOverview>) {
-        let filter = inquiry.filter.to_lowercase();
+    pub fn add(&mut self, request: &GroupPageRequest, groups: impl IntoIterator<Item = GroupOverview>) {
+        let filter = request.filter.to_lowercase();
         let words: Vec<&str> = filter.split_whitespace().take(FILTER_WORDS_MAX).collect();
         let last = self.groups.last().filter(|_| self.has_more).cloned();
         for group in groups {
             let counts = GroupCounts::of(&group, &words);
             self.counts.add(counts);
-            let follows = |other: &GroupOverview| inquiry.compare(&group, other).is_gt();
-            if counts.matching > 0 && inquiry.after.as_ref().is_none_or(follows) && !last.as_ref().is_some_and(follows)
+            let follows = |other: &GroupOverview| request.compare(&group, other).is_gt();
+            if counts.matching > 0 && request.after.as_ref().is_none_or(follows) && !last.as_ref().is_some_and(follows)
             {
                 self.groups.push(group);
             }
         }
-        self.groups.sort_unstable_by(|a, b| inquiry.compare(a, b));
-        let rows = self.rows_that_fit(inquiry.limit.max(1));
+        self.groups.sort_unstable_by(|a, b| request.compare(a, b));
+        let rows = self.rows_that_fit(request.limit.max(1));
         self.has_more |= rows < self.groups.len();
         self.groups.truncate(rows);
     }
 
     /// Joins the pages of several coordinators. The result ends where the first of them was cut off.
-    pub fn join(inquiry: &GroupPageInquiry, pages: Vec<GroupPage>) -> GroupPage {
+    pub fn join(request: &GroupPageRequest, pages: Vec<GroupPage>) -> GroupPage {
         let cuts = pages.iter().filter(|page| page.has_more).filter_map(|page| page.groups.last());
-        let last = cuts.min_by(|a, b| inquiry.compare(a, b)).cloned();
+        let last = cuts.min_by(|a, b| request.compare(a, b)).cloned();
         let mut joined = GroupPage { has_more: last.is_some(), ..GroupPage::default() };
         for page in pages {
             joined.counts.add(page.counts);
             joined.groups.extend(page.groups);
         }
-        joined.groups.retain(|group| last.as_ref().is_none_or(|last| inquiry.compare(group, last).is_le()));
+        joined.groups.retain(|group| last.as_ref().is_none_or(|last| request.compare(group, last).is_le()));
         // While a group moves to another coordinator, two brokers may name it.
         joined.groups.sort_by(|a, b| a.group.cmp(&b.group));
         joined.groups.dedup_by(|a, b| a.group == b.group);
-        joined.groups.sort_unstable_by(|a, b| inquiry.compare(a, b));
+        joined.groups.sort_unstable_by(|a, b| request.compare(a, b));
         joined
     }
 
@@ -218,21 +218,21 @@ mod tests {
         for (filter, matching) in [("", 72), ("g00 REBALANCING", 36)] {
             let filter = filter.into();
             let sort = GroupSort::Members;
-            let mut inquiry = GroupPageInquiry { filter, sort, is_descending: true, limit: 20, ..Default::default() };
+            let mut request = GroupPageRequest { filter, sort, is_descending: true, limit: 20, ..Default::default() };
             let mut listed = Vec::new();
             loop {
                 let page_of = |coordinated: &[GroupOverview]| {
                     let mut page = GroupPage::default();
-                    coordinated.chunks(5).for_each(|shard| page.add(&inquiry, shard.to_vec()));
+                    coordinated.chunks(5).for_each(|shard| page.add(&request, shard.to_vec()));
                     page
                 };
-                let page = GroupPage::join(&inquiry, all.chunks(30).map(page_of).collect());
+                let page = GroupPage::join(&request, all.chunks(30).map(page_of).collect());
                 assert_eq!(
                     (page.counts.all, page.counts.matching, page.counts.troubled),
                     (72, matching, [0, 0, 0, 36])
                 );
                 listed.extend(page.groups.iter().map(|it| (std::cmp::Reverse(it.members), it.group[..5].to_owned())));
-                inquiry.after = page.groups.last().cloned();
+                request.after = page.groups.last().cloned();
                 if !page.has_more {
                     break;
                 }

@@ -47,11 +47,11 @@ impl Inquiry for InspectGroup {
 
 /// Requests the lag of a group over the last hour from its coordinator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LagHistoryInquiry {
+pub struct LagHistoryRequest {
     pub group: String,
 }
 
-impl Inquiry for LagHistoryInquiry {
+impl Inquiry for LagHistoryRequest {
     const NAME: &'static str = "lag-history";
     /// Times in milliseconds since 1970, each with the lag in offsets; oldest first. Unknown lags are left out.
     type Answer = Vec<(i64, i64)>;

@@ -46,11 +46,11 @@ pub enum JobAction {
 /// Asks one broker for a job, or for all. It leaves out the jobs of topics that the client may not describe;
 /// those without a topic need Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct JobsInquiry {
+pub struct JobsRequest {
     pub id: Option<u32>,
 }
 
-impl Inquiry for JobsInquiry {
+impl Inquiry for JobsRequest {
     const NAME: &'static str = "orders";
     type Answer = JobList;
 }
@@ -65,10 +65,10 @@ pub struct JobList {
     pub orders: Vec<JobDetails>,
 }
 
-/// Asks one broker for some jobs, archived ones included, with the permissions of [`JobsInquiry`].
+/// Asks one broker for some jobs, archived ones included, with the permissions of [`JobsRequest`].
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct JobPageInquiry {
+pub struct JobPageRequest {
     /// The page begins after the job with this id.
     pub after: u32,
     /// Only the jobs of topics with one of these names or ids; empty for all.
@@ -79,7 +79,7 @@ pub struct JobPageInquiry {
     pub is_for_mirror: bool,
 }
 
-impl Inquiry for JobPageInquiry {
+impl Inquiry for JobPageRequest {
     const NAME: &'static str = "order-page";
     type Answer = JobPage;
 }
@@ -149,20 +149,20 @@ pub struct JobWork {
 
 /// Asks one broker for the ends of the partitions of a topic that it leads. It needs Describe on the topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LedEndsInquiry {
+pub struct LedEndsRequest {
     pub topic_id: String,
 }
 
-impl Inquiry for LedEndsInquiry {
+impl Inquiry for LedEndsRequest {
     const NAME: &'static str = "led-ends";
     type Answer = Vec<JobEnd>;
 }
 
 /// Asks one broker how far its data is encrypted. It needs Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct KeysInquiry {}
+pub struct KeysRequest {}
 
-impl Inquiry for KeysInquiry {
+impl Inquiry for KeysRequest {
     const NAME: &'static str = "keys";
     type Answer = NodeKeys;
 }

@@ -10,11 +10,11 @@ use ottla_base::ids::{Offset, PartitionIndex};
 
 /// Asks for the sums of every topic.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct TopicLoadsInquiry {}
+pub struct TopicLoadsRequest {}
 
 /// Asks for the partitions of one topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PartitionLoadsInquiry {
+pub struct PartitionLoadsRequest {
     pub topic: String,
 }
 
@@ -45,13 +45,13 @@ pub struct PartitionLoad {
     pub records_in_per_s: f64,
 }
 
-impl Inquiry for TopicLoadsInquiry {
+impl Inquiry for TopicLoadsRequest {
     const NAME: &'static str = "topic-loads";
     /// By the name of the topic.
     type Answer = Vec<(String, TopicLoad)>;
 }
 
-impl Inquiry for PartitionLoadsInquiry {
+impl Inquiry for PartitionLoadsRequest {
     const NAME: &'static str = "partition-loads";
     type Answer = Vec<PartitionLoad>;
 }

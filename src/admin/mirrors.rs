@@ -79,20 +79,20 @@ pub struct TopicPatterns {
 
 /// Asks one broker. All know the mirrors and the states of their topics; each adds the partitions that it leads.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct MirrorsInquiry {}
+pub struct MirrorsRequest {}
 
-impl Inquiry for MirrorsInquiry {
+impl Inquiry for MirrorsRequest {
     const NAME: &'static str = "mirrors";
     type Answer = MirrorsReport;
 }
 
 /// Asks whether a broker process belongs to the cluster that responds. Two clusters can have the same ID.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct MembershipInquiry {
+pub struct MembershipRequest {
     pub incarnation: u128,
 }
 
-impl Inquiry for MembershipInquiry {
+impl Inquiry for MembershipRequest {
     const NAME: &'static str = "membership";
     type Answer = bool;
 }

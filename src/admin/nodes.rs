@@ -17,12 +17,12 @@ const PARTITIONS_NAMED_MAX: usize = 5;
 /// Asks a node how it is.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NodeStatusInquiry {
+pub struct NodeStatusRequest {
     /// Without it, the history has only its newest points.
     pub with_history: bool,
 }
 
-impl Inquiry for NodeStatusInquiry {
+impl Inquiry for NodeStatusRequest {
     const NAME: &'static str = "node-status";
     /// `None` for a client without Describe on the cluster.
     type Answer = Option<NodeReport>;

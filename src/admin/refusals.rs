@@ -6,9 +6,9 @@ use crate::Inquiry;
 
 /// Asks for the refusals of a node: all with Describe on the cluster, else those of the asker's own principal.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct RefusalsInquiry {}
+pub struct RefusalsRequest {}
 
-impl Inquiry for RefusalsInquiry {
+impl Inquiry for RefusalsRequest {
     const NAME: &'static str = "refusals";
     type Answer = NodeRefusals;
 }

@@ -10,7 +10,7 @@ pub const DORMANT_BYTES_MAX: usize = 512 << 10;
 
 /// Needs Describe on the cluster, and an authorizer.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct RolesInquiry {
+pub struct RolesRequest {
     /// A principal such as `User:alice` to tell about.
     pub principal: Option<String>,
 }
@@ -31,7 +31,7 @@ pub struct RoleFacts {
     pub is_super_user: bool,
 }
 
-impl Inquiry for RolesInquiry {
+impl Inquiry for RolesRequest {
     const NAME: &'static str = "roles";
     type Answer = RoleFacts;
 }

@@ -9,11 +9,11 @@ use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
 /// Asks what a cluster has taken over from the one with this ID. It needs Describe on the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TakeoverInquiry {
+pub struct TakeoverRequest {
     pub cluster_id: String,
 }
 
-impl Inquiry for TakeoverInquiry {
+impl Inquiry for TakeoverRequest {
     const NAME: &'static str = "takeover";
     type Answer = Takeover;
 }
@@ -48,9 +48,9 @@ pub struct TakenTopic {
 
 /// Asks for the SCRAM credentials of all users. It needs ClusterAction, with which brokers read them too.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct CredentialsInquiry {}
+pub struct CredentialsRequest {}
 
-impl Inquiry for CredentialsInquiry {
+impl Inquiry for CredentialsRequest {
     const NAME: &'static str = "credentials";
     type Answer = Vec<UserCredential>;
 }

@@ -11,11 +11,11 @@ use ottla_base::ids::{Offset, PartitionIndex};
 /// Asks for the sums of every topic, or for one topic with its partitions.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TierInquiry {
+pub struct TierRequest {
     pub topic: Option<String>,
 }
 
-impl Inquiry for TierInquiry {
+impl Inquiry for TierRequest {
     const NAME: &'static str = "tier";
     type Answer = TierReport;
 }

@@ -12,7 +12,7 @@ pub const UNSTABLE_WRITES_MAX: usize = 5000;
 /// DescribeProducers, or Describe on both the topic and the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct UnstableWritesInquiry {
+pub struct UnstableWritesRequest {
     /// `None`: all topics.
     pub topics: Option<Vec<String>>,
 }
@@ -46,7 +46,7 @@ pub struct UnstableWrite {
 /// Asks a broker which of these producers have a transaction under way that it coordinates.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TransactionOwnersInquiry {
+pub struct TransactionOwnersRequest {
     pub producer_ids: Vec<ProducerId>,
 }
 
@@ -77,12 +77,12 @@ pub struct TransactionOwner {
     pub topics: Vec<(String, Vec<PartitionIndex>)>,
 }
 
-impl Inquiry for UnstableWritesInquiry {
+impl Inquiry for UnstableWritesRequest {
     const NAME: &'static str = "unstable-writes";
     type Answer = UnstableWrites;
 }
 
-impl Inquiry for TransactionOwnersInquiry {
+impl Inquiry for TransactionOwnersRequest {
     const NAME: &'static str = "transaction-owners";
     type Answer = TransactionOwners;
 }

@@ -7,9 +7,9 @@ use ottla_base::ids::Offset;
 
 /// Asks a broker for its version and for the feature levels in its metadata. Requires Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct UpgradeInquiry {}
+pub struct UpgradeRequest {}
 
-impl Inquiry for UpgradeInquiry {
+impl Inquiry for UpgradeRequest {
     const NAME: &'static str = "upgrade";
     type Answer = UpgradeReport;
 }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::context::{Connection, Services};
 use crate::dispatch::dispatch;
 use crate::{admin, broker_envelope, forward};
-use ottla_admin::framing::INQUIRY_API;
+use ottla_admin::framing::ADMIN_API;
 use ottla_base::env::low_priority::spawn_at_same_priority;
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
@@ -206,7 +206,7 @@ impl DispatchTransport {
             });
             let response = response.await?;
             let wait_ms = match head.api_key {
-                INQUIRY_API => admin::throttle_time(&response),
+                ADMIN_API => admin::throttle_time(&response),
                 _ => Response::forwarded(response.clone()).throttle_time(ResponseTo::from(&head)),
             };
             let wait = u64::try_from(wait_ms).ok().filter(|wait_ms| *wait_ms > 0).map(Duration::from_millis);

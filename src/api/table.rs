@@ -29,7 +29,7 @@ use crate::reply::Reply;
 use crate::streams_messages::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
-use ottla_admin::framing::INQUIRY_API;
+use ottla_admin::framing::ADMIN_API;
 use ottla_base::env::BoxFuture;
 use ottla_wire::guard;
 use ottla_wire::header::{self, RequestHead};
@@ -479,7 +479,7 @@ pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String>
 pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> bool) -> Result<Admitted, String> {
     let (request, body) = header::parse(frame).map_err(|malformed| format!("request header: {malformed}"))?;
     let RequestHead { api_key, version, correlation_id, .. } = request;
-    if api_key == INQUIRY_API && version == 0 && !controller {
+    if api_key == ADMIN_API && version == 0 && !controller {
         return Ok(Admitted::Question { request, body });
     }
     let Some(api) = find(api_key).filter(|api| api.scope.covers(controller)) else {

@@ -7,7 +7,7 @@ use clap::Args;
 use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
 use super::signals::Signals;
 use super::streaming::run_stream;
-use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport};
+use ottla_admin::balancing::{BALANCE_ENABLE, BalancingReport, BalancingRequest};
 use ottla_base::phrases::counted;
 use ottla_client::KafkaClient;
 use ottla_tools::balancing::{self, BalancingError, BalancingRequests};
@@ -147,7 +147,7 @@ impl BalanceArgs {
     }
 
     async fn in_force(&self, client: &KafkaClient) -> Result<BalancingReport, BalancingError> {
-        let inquiry = BalancingInquiry { moves_named: self.shared.moves_named(), ..BalancingInquiry::default() };
-        balancing::report(client, &inquiry).await
+        let request = BalancingRequest { moves_named: self.shared.moves_named(), ..BalancingRequest::default() };
+        balancing::report(client, &request).await
     }
 }

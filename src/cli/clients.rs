@@ -9,7 +9,7 @@ use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table, warn_of_silent};
 use super::refusals::principal;
 use super::{print_error, print_line};
-use ottla_admin::clients::{ClientsInquiry, ConnectedClient};
+use ottla_admin::clients::{ClientsRequest, ConnectedClient};
 use ottla_base::phrases::time_span;
 
 /// Names in one cell of the table.
@@ -59,13 +59,13 @@ pub(super) struct ClientsArgs {
 impl ClientsArgs {
     pub(super) fn run(self) -> ExitCode {
         let ClientsArgs { topic, principal, client_id, host, json, client } = self;
-        let inquiry = ClientsInquiry { topic, principal, client_id, host, topics_max: None };
+        let request = ClientsRequest { topic, principal, client_id, host, topics_max: None };
         run_command(async |env| {
             let client = client.connect(&env).await?;
-            if let Some(topic) = &inquiry.topic {
+            if let Some(topic) = &request.topic {
                 client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
             }
-            let found = client.find_clients(&inquiry).await?;
+            let found = client.find_clients(&request).await?;
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
                 print_error(

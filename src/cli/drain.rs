@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
 use super::signals::Signals;
 use super::streaming::run_stream;
-use ottla_admin::balancing::{BalancingInquiry, BalancingReport, Obstacle};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest, Obstacle};
 use ottla_client::{Destination, KafkaClient};
 use ottla_tools::balancing::words::{id_list, named, subject};
 use ottla_tools::balancing::{self, BalancingError, BalancingRequests, DrainStanding, Leavers};
@@ -136,7 +136,7 @@ impl DrainArgs {
     async fn plan(&self, client: &KafkaClient, drain: &[i32]) -> Result<BalancingReport, BalancingError> {
         let drain = drain.to_vec();
         let moves_named = self.shared.moves_named();
-        balancing::report(client, &BalancingInquiry { drain, moves_named, ..BalancingInquiry::default() }).await
+        balancing::report(client, &BalancingRequest { drain, moves_named, ..BalancingRequest::default() }).await
     }
 
     async fn leavers(&self, client: &KafkaClient, plan: &BalancingReport) -> Result<Leavers, BalancingError> {

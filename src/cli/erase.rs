@@ -11,7 +11,7 @@ use super::output::{confirm, print_json, print_table};
 use super::registry_access::{LOOKUP_TIMEOUT, RecordRegistryArgs};
 use super::streaming::{run_stream, warn};
 use super::{print_error, read_text};
-use ottla_admin::jobs::JobPageInquiry;
+use ottla_admin::jobs::JobPageRequest;
 use ottla_admin::jobs::{JOB_KEYS_MAX, JobAction};
 use ottla_base::ids::internal_topics::is_internal;
 use ottla_base::phrases::{counted, grouped};
@@ -235,7 +235,7 @@ impl EraseArgs {
     }
 
     async fn print_list(&self, client: &KafkaClient) -> Result<(), String> {
-        let list = all_jobs(client, JobPageInquiry { with_hashes: self.shared.json, ..Default::default() }).await?;
+        let list = all_jobs(client, JobPageRequest { with_hashes: self.shared.json, ..Default::default() }).await?;
         let receipts: Vec<_> = list.orders.into_iter().map(|it| Receipt::new(list.cluster_id.clone(), it)).collect();
         let row = |Receipt { order: job, is_complete, .. }: &Receipt| {
             let state = if *is_complete { "complete" } else { "not complete" };

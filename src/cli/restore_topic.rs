@@ -13,7 +13,7 @@ use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::output::print_json;
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
-use ottla_admin::jobs::JobPageInquiry;
+use ottla_admin::jobs::JobPageRequest;
 use ottla_base::ids::delay_group;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
@@ -153,7 +153,7 @@ async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names:
     let topics: Vec<String> = names.into_iter().map(String::from).chain([backup.id.to_string()]).collect();
     let list = match all_jobs(
         client,
-        JobPageInquiry { topics: topics.clone(), with_hashes: true, ..Default::default() },
+        JobPageRequest { topics: topics.clone(), with_hashes: true, ..Default::default() },
     )
     .await
     {

@@ -14,7 +14,7 @@ use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::{Destination, Routes};
 use crate::transport::Transport;
 use crate::versions::{Negotiator, Versions};
-use ottla_admin::framing::INQUIRY_API;
+use ottla_admin::framing::ADMIN_API;
 use ottla_base::env::Env;
 use ottla_peer::{Address, Connector};
 
@@ -141,7 +141,7 @@ impl KafkaClient {
     pub async fn versions(&self, of: Destination<'_>) -> Result<BTreeMap<i16, RangeInclusive<i16>>, ClientError> {
         let broker = self.routes.find(of, self.request_timeout).await?;
         let mut served = (*self.negotiator.served(&broker, self.request_timeout).await?).clone();
-        served.remove(&INQUIRY_API);
+        served.remove(&ADMIN_API);
         Ok(served)
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
-use ottla_admin::framing::INQUIRY_API;
+use ottla_admin::framing::ADMIN_API;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_peer::{Address, PeerFailed};
@@ -100,9 +100,9 @@ impl ClientError {
     /// True if a question failed because its broker is Kafka, or a release of Ottla that does not know the question.
     pub fn lacks_facts(&self) -> bool {
         match self {
-            ClientError::NoCommonVersion { api, .. } => *api == INQUIRY_API,
+            ClientError::NoCommonVersion { api, .. } => *api == ADMIN_API,
             ClientError::Refused { api, refusal, .. } => {
-                *api == INQUIRY_API && refusal.code == ErrorCode::UnsupportedVersion
+                *api == ADMIN_API && refusal.code == ErrorCode::UnsupportedVersion
             }
             ClientError::TimedOut { last, .. } => last.lacks_facts(),
             _ => false,
@@ -139,7 +139,7 @@ impl From<ClientError> for String {
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = |api: &i16| match *api {
-            INQUIRY_API => "an admin request",
+            ADMIN_API => "an admin request",
             api => schema::api_name(api).unwrap_or("an unknown API"),
         };
         match self {
@@ -148,7 +148,7 @@ impl fmt::Display for ClientError {
             ClientError::NoResponse { broker, api, failure } => {
                 write!(f, "no response from {broker} to {}: {failure}", name(api))
             }
-            ClientError::NoCommonVersion { broker, api: INQUIRY_API, .. } => {
+            ClientError::NoCommonVersion { broker, api: ADMIN_API, .. } => {
                 write!(f, "{broker} does not support this request: it is not Ottla, or runs an older version")
             }
             ClientError::NoCommonVersion { broker, api, served: None, .. } => {

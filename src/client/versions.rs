@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::error::{BrokerAddress, ClientError, RecentErrors, Refusal};
 use crate::text::text;
 use crate::transport::{EncodedRequest, Transport};
-use ottla_admin::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
+use ottla_admin::framing::{ADMIN_API, INQUIRING_SOFTWARE};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_peer::{Address, PeerFailed};
@@ -92,14 +92,14 @@ impl Negotiator {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, ClientError> {
-        let served = self.served(broker, timeout).await?.get(&INQUIRY_API).cloned();
+        let served = self.served(broker, timeout).await?.get(&ADMIN_API).cloned();
         if !served.as_ref().is_some_and(|served| served.contains(&0)) {
             self.served.lock().remove(&broker.address);
             let broker = broker.clone();
-            let api = INQUIRY_API;
+            let api = ADMIN_API;
             return Err(ClientError::NoCommonVersion { broker, api, wanted: 0..=0, served });
         }
-        self.send_encoded(broker, EncodedRequest { api_key: INQUIRY_API, version: 0, body }, timeout).await
+        self.send_encoded(broker, EncodedRequest { api_key: ADMIN_API, version: 0, body }, timeout).await
     }
 
     /// The versions that a broker serves.

@@ -19,6 +19,7 @@
 //! Main test suites: `cluster`, `chaos`, `restarts`, `operations`, `runbooks`, `balancing`, `feature-gate`, `policies`.
 //! `compat-tests/run.py --list --for src/metadata` lists all of them.
 
+mod admin_requests;
 mod adopted_access;
 mod archived_erasures;
 #[cfg(test)]
@@ -27,7 +28,6 @@ mod controller;
 mod controller_connections;
 pub mod delay_topics;
 pub mod gate;
-mod inquiry;
 #[path = "../legacy/metadata.rs"]
 mod legacy;
 pub mod local_gate;
@@ -46,6 +46,7 @@ mod tests;
 pub mod tier_retention;
 mod voters;
 
+pub use admin_requests::{QuorumRequest, Unreached};
 pub use adopted_access::adopted_access;
 pub use archived_erasures::{erasure_in_record, erasure_of};
 pub use controller::acls::DeletedAcls;
@@ -73,7 +74,6 @@ pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, Set
 pub use controller::tier::{LogChange, RunRewrite, TierChange, Upload};
 pub use controller::tokens::TokenChange;
 pub use controller::topics::{CreatedTopic, NewTopic};
-pub use inquiry::{QuorumInquiry, Unreached};
 pub use mirror_notes::{
     Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, WHOLE_TOPIC,
     mirrored_copies, mirrors_without_secrets,

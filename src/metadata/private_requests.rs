@@ -24,7 +24,7 @@ use crate::controller_connections::MESSAGE_MARK;
 use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING};
 use crate::local_gate::{check_features, is_controller_ungated};
 use crate::node::{Metadata, NodeRole};
-use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_admin::jobs::JobWork;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -38,7 +38,7 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Serialize, Deserialize)]
 enum PrivateRequest {
     Usage { broker: i32, usage: BrokerUsage },
-    Inquiry(BalancingInquiry),
+    Inquiry(BalancingRequest),
     Mirror { name: String, change: MirrorChange },
     Order(JobRequest),
     Tier(TierChange),
@@ -90,9 +90,9 @@ impl Metadata {
     }
 
     /// The plan of the active controller, and its progress.
-    pub async fn balancing(&self, inquiry: BalancingInquiry) -> Result<BalancingReport, ApiError> {
+    pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
-        match self.ask_privately(PrivateRequest::Inquiry(inquiry)).await {
+        match self.ask_privately(PrivateRequest::Inquiry(request)).await {
             Ok(PrivateAnswer::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
@@ -208,8 +208,8 @@ impl Metadata {
                 }
                 Ok(PrivateAnswer::Noted)
             }
-            PrivateRequest::Inquiry(inquiry) => {
-                let report = tasks.balancer.answer(env, || self.image(), inquiry).await;
+            PrivateRequest::Inquiry(query) => {
+                let report = tasks.balancer.answer(env, || self.image(), query).await;
                 Ok(PrivateAnswer::Report(Box::new(report.ok_or_else(not_controller)?)))
             }
             PrivateRequest::Tier(change) => {

@@ -8,7 +8,7 @@ use crate::settings::MirrorSettings;
 use crate::source::SourceView;
 use crate::syncing::{check_again, named, note_initial_state};
 use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorCommand, MirrorSource, MirrorState, TopicPatterns};
-use ottla_admin::standby::{TakenTopic, Takeover, TakeoverInquiry};
+use ottla_admin::standby::{TakenTopic, Takeover, TakeoverRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, check_topic_name};
 use ottla_client::Destination;
@@ -118,7 +118,7 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
     let source = settings.client();
-    let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
+    let asked = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
     let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &asked).await {
         Err(why) if why.lacks_facts() => Err(
             "cannot fail back: the standby cluster (this mirror's source) must run a version of Ottla that supports \

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use crate::link::{MirrorLink, MirrorParts};
-use ottla_admin::mirrors::MembershipInquiry;
+use ottla_admin::mirrors::MembershipRequest;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId};
 use ottla_client::{Address, BrokerAddress, Destination, KafkaClient, PartitionName};
@@ -62,7 +62,7 @@ impl SourceView {
         if self.cluster_id != parts.metadata.image().cluster_id.to_string() {
             return Ok(());
         }
-        match source.ask(Destination::Any, &MembershipInquiry { incarnation: parts.metadata.incarnation().0 }).await {
+        match source.ask(Destination::Any, &MembershipRequest { incarnation: parts.metadata.incarnation().0 }).await {
             Ok(true) => Err("the source address points to this cluster itself".into()),
             Err(error) if !error.lacks_facts() => Err(error.into()),
             _ => Ok(()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::collect::Collector;
 use crate::history::NodeCounters;
-use ottla_admin::nodes::{DiskFacts, HISTORY_STEP_MS, NodeCondition, NodeFacts, NodeReport, NodeStatusInquiry};
+use ottla_admin::nodes::{DiskFacts, HISTORY_STEP_MS, NodeCondition, NodeFacts, NodeReport, NodeStatusRequest};
 use ottla_api::table::APIS;
 use ottla_base::system;
 
@@ -17,7 +17,7 @@ const POINTS_AT_LEAST: usize = 4;
 
 impl Collector {
     /// Makes this collector answer the questions about the state of its node, for as long as it exists.
-    pub fn answer_inquiries(self: &Arc<Self>) {
+    pub fn serve_admin_requests(self: &Arc<Self>) {
         let collector = Arc::downgrade(self);
         self.services.node_reporter.get_or_init(|| {
             Box::new(move |asked| {
@@ -47,7 +47,7 @@ impl Collector {
         }
     }
 
-    async fn report(self: Arc<Self>, asked: NodeStatusInquiry) -> NodeReport {
+    async fn report(self: Arc<Self>, asked: NodeStatusRequest) -> NodeReport {
         let disks = self.disks().await;
         let history = self.history.lock().newest(if asked.with_history { usize::MAX } else { POINTS_AT_LEAST });
         let env = self.services.env.clone();

@@ -69,7 +69,7 @@ use ottla_encryption::fingerprints;
 use ottla_erasure::Eraser;
 use ottla_metadata::gate::capabilities::{Capability, declarations, root_key_declaration};
 use ottla_metadata::{
-    BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
+    BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumRequest,
     ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
 };
 use ottla_monitoring::{Collector, Health, broker_state};
@@ -653,7 +653,7 @@ async fn health(
     let formatted =
         formatted.map_err(|failure| format!("cannot read the metadata store: {failure}"))?.unwrap_or_default();
     let seeds = quorum::settings(&services.config.load(), addresses).seeds();
-    Ok(Health::new(services.clone(), QuorumInquiry::new(services.metadata.clone(), seeds), formatted))
+    Ok(Health::new(services.clone(), QuorumRequest::new(services.metadata.clone(), seeds), formatted))
 }
 
 /// Serves metrics and health, and answers the inquiry about this node. That response contains the node's health, so
@@ -673,7 +673,7 @@ async fn observe(
     if !env.is_simulated() || announces || address.is_some() {
         spawn_vital(env, "health", collector.clone().watch());
     }
-    collector.answer_inquiries();
+    collector.serve_admin_requests();
     hanging_transactions::start(services, &collector);
     // A simulation runs for hours of its own time, and has no use for the history.
     if !env.is_simulated() {

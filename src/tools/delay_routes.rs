@@ -6,7 +6,7 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::access::becomes_visible;
-use ottla_admin::delays::{DelaySourcesInquiry, sources_among};
+use ottla_admin::delays::{DelaySourcesRequest, sources_among};
 use ottla_base::error::ErrorCode;
 use ottla_client::facts::delay_overview;
 use ottla_client::{ClientError, ConfigChange, ConfigResource, Destination, KafkaClient, Refusal, text};
@@ -72,7 +72,7 @@ pub(crate) async fn routes_involving(
     let mut candidates = Vec::new();
     if topics.len() <= SOURCE_REQUESTS_MAX && client.may_on_cluster(Operation::Describe).await? {
         for topic in topics {
-            candidates.extend(client.ask(Destination::Any, &DelaySourcesInquiry { target: topic.clone() }).await?);
+            candidates.extend(client.ask(Destination::Any, &DelaySourcesRequest { target: topic.clone() }).await?);
         }
         candidates.extend(topics.iter().cloned());
     } else if !are_new || topics.len() > SOURCE_REQUESTS_MAX {
@@ -88,7 +88,7 @@ pub(crate) async fn routes_involving(
 /// The delay topics whose records reach `target`, directly or through other delay topics. The direct ones come first.
 /// Without Describe on the cluster, or from an older broker, only those whose settings the client may describe.
 pub(crate) async fn delay_sources(client: &KafkaClient, target: &str) -> Result<Vec<String>, ClientError> {
-    match client.ask(Destination::Any, &DelaySourcesInquiry { target: target.to_owned() }).await {
+    match client.ask(Destination::Any, &DelaySourcesRequest { target: target.to_owned() }).await {
         Err(error) if error.lacks_facts() || error.code() == ErrorCode::ClusterAuthorizationFailed => {}
         sources => return sources,
     }

@@ -4,13 +4,13 @@ use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::protocol::StrBytes;
 
-use ottla_admin::upgrade::{UpgradeInquiry, UpgradeStatus};
+use ottla_admin::upgrade::{UpgradeRequest, UpgradeStatus};
 use ottla_base::version::OTTLA_VERSION;
 use ottla_client::{ClientError, Destination, KafkaClient, Refusal};
 
 /// The newest status that any broker knows, with the version of each broker that responds.
 pub async fn status(client: &KafkaClient) -> Result<UpgradeStatus, ClientError> {
-    let reports = client.ask_all(&UpgradeInquiry {}).await?.answers;
+    let reports = client.ask_all(&UpgradeRequest {}).await?.answers;
     let newest = reports.iter().max_by_key(|(_, report)| (report.metadata_offset, report.status.nodes.len()));
     let mut status = newest.map(|(_, report)| report.status.clone()).unwrap_or_default();
     for (id, report) in reports {

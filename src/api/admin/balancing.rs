@@ -1,11 +1,11 @@
 //! The plan of the active controller, without the names of topics that the client may not describe.
 
 use crate::context::Context;
-use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_base::error::ApiError;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn answer(ctx: &Context, asked: BalancingInquiry) -> Result<BalancingReport, ApiError> {
+pub(super) async fn answer(ctx: &Context, asked: BalancingRequest) -> Result<BalancingReport, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let mut report = ctx.services.metadata.balancing(asked).await?;
     let may_know = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);

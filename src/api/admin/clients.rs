@@ -6,20 +6,20 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::table;
-use ottla_admin::clients::{ClientTopicUse, ClientsInquiry, ConnectedClient, NodeClients};
+use ottla_admin::clients::{ClientTopicUse, ClientsRequest, ConnectedClient, NodeClients};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{TopicId, TopicName};
 use ottla_broker::facts::clients::{ClientActivity, ClientIdentity};
 use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn answer(ctx: &Context, inquiry: ClientsInquiry) -> Result<NodeClients, ApiError> {
+pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<NodeClients, ApiError> {
     let registry = &ctx.services.clients;
     let image = ctx.services.metadata.image();
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     let mut answer = NodeClients { is_everybodys, has_more: registry.has_more(), clients: Vec::new() };
     let may_see = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
-    let topic = match inquiry.topic.as_deref().map(|name| image.topics.by_name(name).filter(|_| may_see(name))) {
+    let topic = match request.topic.as_deref().map(|name| image.topics.by_name(name).filter(|_| may_see(name))) {
         Some(None) => return Ok(answer),
         topic => topic.flatten().map(|topic| topic.id),
     };
@@ -27,9 +27,9 @@ pub(super) async fn answer(ctx: &Context, inquiry: ClientsInquiry) -> Result<Nod
         let theirs = &it.principal;
         let own = &ctx.principal;
         (is_everybodys || (&theirs.principal_type, &theirs.name) == (&own.principal_type, &own.name))
-            && inquiry.client_id.as_ref().is_none_or(|id| *id == it.client_id)
-            && inquiry.host.is_none_or(|host| host.to_canonical() == it.host)
-            && inquiry.principal.as_ref().is_none_or(|principal| *principal == principal_of(it))
+            && request.client_id.as_ref().is_none_or(|id| *id == it.client_id)
+            && request.host.is_none_or(|host| host.to_canonical() == it.host)
+            && request.principal.as_ref().is_none_or(|principal| *principal == principal_of(it))
     };
     let mut names: BTreeMap<TopicId, Option<TopicName>> = BTreeMap::new();
     for entry in registry.entries().into_iter().filter(|entry| is_wanted(&entry.identity)) {
@@ -41,7 +41,7 @@ pub(super) async fn answer(ctx: &Context, inquiry: ClientsInquiry) -> Result<Nod
         for (id, traffic) in &activity.topics {
             let find = || image.topics.by_id(*id).map(|topic| topic.name.clone()).filter(|name| may_see(name));
             let Some(name) = names.entry(*id).or_insert_with(find) else { continue };
-            if inquiry.topics_max.is_some_and(|most| client.topics.len() >= most) {
+            if request.topics_max.is_some_and(|most| client.topics.len() >= most) {
                 client.has_more_topics = true;
                 break;
             }

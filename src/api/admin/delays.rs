@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::context::Context;
 use crate::delay_topics::delayed_partitions;
 use ottla_admin::delays::{
-    DelaySourcesInquiry, DelayedPartition, DelaysInquiry, ShareProblem, ShareProblemsRequest, ShareRetries,
-    ShareRetriesInquiry, sources_among,
+    DelaySourcesRequest, DelayedPartition, DelaysRequest, ShareProblem, ShareProblemsRequest, ShareRetries,
+    ShareRetriesRequest, sources_among,
 };
 use ottla_base::error::ApiError;
 use ottla_broker::share::retries_of;
@@ -14,20 +14,20 @@ use ottla_config::queues::delay_target;
 use ottla_metadata::ResourceKind;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn of_topic(ctx: &Context, asked: DelaysInquiry) -> Result<Vec<DelayedPartition>, ApiError> {
+pub(super) async fn of_topic(ctx: &Context, asked: DelaysRequest) -> Result<Vec<DelayedPartition>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Topic, &asked.topic)?;
     Ok(delayed_partitions(&ctx.services).into_iter().filter(|delayed| delayed.topic == asked.topic).collect())
 }
 
 /// A client that may list the ACLs needs all of these topics to know who can write to the target.
-pub(super) async fn sources(ctx: &Context, asked: DelaySourcesInquiry) -> Result<Vec<String>, ApiError> {
+pub(super) async fn sources(ctx: &Context, asked: DelaySourcesRequest) -> Result<Vec<String>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let settings = &ctx.services.metadata.image().settings;
     let route = |name: &str| Some((name.to_owned(), delay_target(&settings.of(ResourceKind::Topic, name))?.to_owned()));
     Ok(sources_among(settings.names(ResourceKind::Topic).filter_map(route).collect(), &asked.target))
 }
 
-pub(super) async fn of_group(ctx: &Context, asked: ShareRetriesInquiry) -> Result<ShareRetries, ApiError> {
+pub(super) async fn of_group(ctx: &Context, asked: ShareRetriesRequest) -> Result<ShareRetries, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Group, &asked.group)?;
     let all = retries_of(&ctx.services.share_groups, Some(&asked.group)).into_iter();
     let shown = all.filter(|partition| ctx.may(Operation::Describe, ResourceType::Topic, &partition.topic));

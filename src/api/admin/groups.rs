@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use crate::context::Context;
-use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
+use ottla_admin::group_pages::{GroupPage, GroupPageRequest};
 use ottla_admin::groups::{
-    CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, LagHistoryInquiry, ListGroupOverviews, UnreadRecords,
+    CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, LagHistoryRequest, ListGroupOverviews, UnreadRecords,
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
@@ -16,11 +16,11 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// For clients that predate pages.
 pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
-    let inquiry = GroupPageInquiry { topic: question.topic, limit: usize::MAX, ..GroupPageInquiry::default() };
-    Ok(page(ctx, inquiry).await?.into())
+    let request = GroupPageRequest { topic: question.topic, limit: usize::MAX, ..GroupPageRequest::default() };
+    Ok(page(ctx, request).await?.into())
 }
 
-pub(super) async fn page(ctx: &Context, question: GroupPageInquiry) -> Result<GroupPage, ApiError> {
+pub(super) async fn page(ctx: &Context, question: GroupPageRequest) -> Result<GroupPage, ApiError> {
     let access = ctx.access();
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
     let only = question.topic.as_deref();
@@ -42,7 +42,7 @@ pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Opt
 }
 
 /// A coordinator without a console of its own starts sampling at the first request.
-pub(super) async fn history(ctx: &Context, question: LagHistoryInquiry) -> Result<Vec<(i64, i64)>, ApiError> {
+pub(super) async fn history(ctx: &Context, question: LagHistoryRequest) -> Result<Vec<(i64, i64)>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
     let services = Arc::clone(&ctx.services);
     ctx.services.env.spawn(async move { keep_lag_history(&services.group_lags).await });

@@ -10,8 +10,8 @@ use crate::job_archive::{api_error, own_client, visit_archive};
 use crate::job_details::facts_of;
 use ottla_admin::framing::ANSWER_BYTES_MAX;
 use ottla_admin::jobs::{
-    JOB_KEYS_MAX, JobAction, JobDetails, JobEnd, JobList, JobPage, JobPageInquiry, JobsInquiry, KeysInquiry,
-    LedEndsInquiry, NodeKeys, StartJob, TierRootKey, TopicEncryption, from_hex,
+    JOB_KEYS_MAX, JobAction, JobDetails, JobEnd, JobList, JobPage, JobPageRequest, JobsRequest, KeysRequest,
+    LedEndsRequest, NodeKeys, StartJob, TierRootKey, TopicEncryption, from_hex,
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, KafkaUuid, LeaderEpoch, Offset, internal_topics};
@@ -91,7 +91,7 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
 /// Asks the leaders where the partitions end.
 async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
     let client = own_client(services);
-    let asked = client.ask_all(&LedEndsInquiry { topic_id: topic.id.to_string() }).await;
+    let asked = client.ask_all(&LedEndsRequest { topic_id: topic.id.to_string() }).await;
     let answers = asked.map_err(api_error)?.answers;
     let mut ends: Vec<JobEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
     // Of two brokers that take themselves for the leader, the one with the later epoch counts.
@@ -104,7 +104,7 @@ async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset,
     (0..topic.partitions.len() as i32).map(end_of).collect()
 }
 
-pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec<JobEnd>, ApiError> {
+pub(super) async fn led_ends(ctx: &Context, asked: LedEndsRequest) -> Result<Vec<JobEnd>, ApiError> {
     let image = ctx.services.metadata.image();
     let Some(topic) = KafkaUuid::parse(&asked.topic_id).and_then(|id| image.topics.by_id(id)) else {
         return Ok(Vec::new());
@@ -117,12 +117,12 @@ pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec
     Ok(led.map(|(partition, (end, epoch))| JobEnd { partition, end, epoch }).collect())
 }
 
-pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, ApiError> {
+pub(super) async fn list(ctx: &Context, asked: JobsRequest) -> Result<JobList, ApiError> {
     let image = ctx.services.metadata.image();
     ctx.services.reconciled().await;
     let is_in_effect = ctx.services.partitions.reconciled() >= image.index.next_offset;
     let ids = asked.id.map_or(1..=u32::MAX, |id| id..=id);
-    let all = JobPageInquiry { with_hashes: true, ..JobPageInquiry::default() };
+    let all = JobPageRequest { with_hashes: true, ..JobPageRequest::default() };
     let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
         let why = "the list of erasure and encryption jobs is too large for one response, and this `ottla` CLI does \
@@ -132,7 +132,7 @@ pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, A
     Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })
 }
 
-pub(super) async fn page(ctx: &Context, asked: JobPageInquiry) -> Result<JobPage, ApiError> {
+pub(super) async fn page(ctx: &Context, asked: JobPageRequest) -> Result<JobPage, ApiError> {
     page_of(ctx, &ctx.services.metadata.image(), asked.after.saturating_add(1)..=u32::MAX, &asked, PAGE_BYTES).await
 }
 
@@ -141,7 +141,7 @@ async fn page_of(
     ctx: &Context,
     image: &ClusterImage,
     ids: RangeInclusive<u32>,
-    asked: &JobPageInquiry,
+    asked: &JobPageRequest,
     bytes_max: usize,
 ) -> Result<JobPage, ApiError> {
     let archived = archived_up_to(image);
@@ -176,7 +176,7 @@ async fn page_of(
 }
 
 /// `facts` without what the client has not asked for or may not know.
-fn visible_facts(ctx: &Context, mut facts: JobDetails, asked: &JobPageInquiry) -> Option<JobDetails> {
+fn visible_facts(ctx: &Context, mut facts: JobDetails, asked: &JobPageRequest) -> Option<JobDetails> {
     let may_know = match facts.topic_id.is_empty() {
         true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
         false => ctx.may(Operation::Describe, ResourceType::Topic, &facts.topic),
@@ -193,7 +193,7 @@ fn visible_facts(ctx: &Context, mut facts: JobDetails, asked: &JobPageInquiry) -
     (may_know && is_asked).then_some(facts)
 }
 
-pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiError> {
+pub(super) async fn keys(ctx: &Context, _: KeysRequest) -> Result<NodeKeys, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.reconciled().await;
     let image = ctx.services.metadata.image();

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use crate::context::{Context, Services};
-use ottla_admin::loads::{PartitionLoad, PartitionLoadsInquiry, TopicLoad, TopicLoadsInquiry};
+use ottla_admin::loads::{PartitionLoad, PartitionLoadsRequest, TopicLoad, TopicLoadsRequest};
 use ottla_base::error::ApiError;
 use ottla_base::ids::TopicId;
 use ottla_partitions::Partition;
 use ottla_security::acl::{Operation, ResourceType};
 
-pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsInquiry) -> Result<Vec<(String, TopicLoad)>, ApiError> {
+pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsRequest) -> Result<Vec<(String, TopicLoad)>, ApiError> {
     let of_task = ctx.clone();
     let sums = ctx.services.env.blocking(move || {
         let ctx = &of_task;
@@ -31,7 +31,7 @@ pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsInquiry) -> Result<Vec
     Ok(sums.await)
 }
 
-pub(super) async fn of_partitions(ctx: &Context, asked: PartitionLoadsInquiry) -> Result<Vec<PartitionLoad>, ApiError> {
+pub(super) async fn of_partitions(ctx: &Context, asked: PartitionLoadsRequest) -> Result<Vec<PartitionLoad>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Topic, &asked.topic)?;
     let services = ctx.services.clone();
     let Some(topic) = services.metadata.image().topics.by_name(&asked.topic).map(|topic| topic.id) else {

@@ -3,9 +3,9 @@
 use crate::context::Context;
 use crate::mirror_desk::MirrorDesk;
 use ottla_admin::mirrors::{
-    MembershipInquiry, MirrorAction, MirrorCommand, MirrorNotice, MirrorsInquiry, MirrorsReport,
+    MembershipRequest, MirrorAction, MirrorCommand, MirrorNotice, MirrorsReport, MirrorsRequest,
 };
-use ottla_admin::standby::{CredentialsInquiry, TakenTopic, Takeover, TakeoverInquiry, UserCredential};
+use ottla_admin::standby::{CredentialsRequest, TakenTopic, Takeover, TakeoverRequest, UserCredential};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{Failback, MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
@@ -36,7 +36,7 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
     Ok(topics)
 }
 
-pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsReport, ApiError> {
+pub(super) async fn report(ctx: &Context, _: MirrorsRequest) -> Result<MirrorsReport, ApiError> {
     let mut report = (desk(ctx, Operation::Describe)?.report)();
     let may_know = |kind, name: &Option<String>| name.as_ref().is_none_or(|it| ctx.may(Operation::Describe, kind, it));
     let is_open =
@@ -56,13 +56,13 @@ pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsRe
 }
 
 /// Needs no permission: only a process itself knows its incarnation.
-pub(super) async fn membership(ctx: &Context, asked: MembershipInquiry) -> Result<bool, ApiError> {
+pub(super) async fn membership(ctx: &Context, asked: MembershipRequest) -> Result<bool, ApiError> {
     let metadata = &ctx.services.metadata;
     let is_registered = metadata.image().brokers.iter().any(|broker| broker.incarnation.0 == asked.incarnation);
     Ok(is_registered || metadata.incarnation().0 == asked.incarnation)
 }
 
-pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Takeover, ApiError> {
+pub(super) async fn takeover(ctx: &Context, asked: TakeoverRequest) -> Result<Takeover, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let image = ctx.services.metadata.image();
     let taken = |(name, note): (&str, MirroredTopic)| {
@@ -95,7 +95,7 @@ pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Ta
     Ok(Takeover { topics, following, deleted, copies })
 }
 
-pub(super) async fn credentials(ctx: &Context, _: CredentialsInquiry) -> Result<Vec<UserCredential>, ApiError> {
+pub(super) async fn credentials(ctx: &Context, _: CredentialsRequest) -> Result<Vec<UserCredential>, ApiError> {
     ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
     // Without an authorizer, anyone who can connect would get them.
     if ctx.services.config.load().broker().authorizer_class_name.is_empty() {

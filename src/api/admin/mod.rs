@@ -29,24 +29,24 @@ use crate::context::Context;
 use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::throttling::timed;
 use ottla_admin::Inquiry;
-use ottla_admin::balancing::BalancingInquiry;
-use ottla_admin::clients::ClientsInquiry;
+use ottla_admin::balancing::BalancingRequest;
+use ottla_admin::clients::ClientsRequest;
 use ottla_admin::connect::{ChangeConnector, DescribeConnector, ListConnectClusters, ListConnectors};
 use ottla_admin::damage::SkipDamaged;
-use ottla_admin::delays::{DelaySourcesInquiry, DelaysInquiry, ShareProblemsRequest, ShareRetriesInquiry};
-use ottla_admin::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
-use ottla_admin::group_pages::GroupPageInquiry;
-use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryInquiry, ListGroupOverviews};
-use ottla_admin::jobs::{JobPageInquiry, JobsInquiry, KeysInquiry, LedEndsInquiry, StartJob};
-use ottla_admin::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
-use ottla_admin::mirrors::{MembershipInquiry, MirrorCommand, MirrorsInquiry};
-use ottla_admin::nodes::{LastBackupRequest, NodeStatusInquiry};
-use ottla_admin::refusals::RefusalsInquiry;
-use ottla_admin::roles::RolesInquiry;
-use ottla_admin::standby::{CredentialsInquiry, TakeoverInquiry};
-use ottla_admin::tier::{RebuildTier, TierInquiry};
-use ottla_admin::transactions::{TransactionOwnersInquiry, UnstableWritesInquiry};
-use ottla_admin::upgrade::UpgradeInquiry;
+use ottla_admin::delays::{DelaySourcesRequest, DelaysRequest, ShareProblemsRequest, ShareRetriesRequest};
+use ottla_admin::framing::{ADMIN_API, ANSWER_BYTES_MAX, AnswerHead, QUESTION_BYTES_MAX, split_question};
+use ottla_admin::group_pages::GroupPageRequest;
+use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryRequest, ListGroupOverviews};
+use ottla_admin::jobs::{JobPageRequest, JobsRequest, KeysRequest, LedEndsRequest, StartJob};
+use ottla_admin::loads::{PartitionLoadsRequest, TopicLoadsRequest};
+use ottla_admin::mirrors::{MembershipRequest, MirrorCommand, MirrorsRequest};
+use ottla_admin::nodes::{LastBackupRequest, NodeStatusRequest};
+use ottla_admin::refusals::RefusalsRequest;
+use ottla_admin::roles::RolesRequest;
+use ottla_admin::standby::{CredentialsRequest, TakeoverRequest};
+use ottla_admin::tier::{RebuildTier, TierRequest};
+use ottla_admin::transactions::{TransactionOwnersRequest, UnstableWritesRequest};
+use ottla_admin::upgrade::UpgradeRequest;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_wire::header;
 use ottla_wire::reply::{Body, ResponseTo};
@@ -54,38 +54,38 @@ use ottla_wire::reply::{Body, ResponseTo};
 /// The table. A row reads `SomeInquiry::NAME => run(ctx, json, some::answer).await`.
 async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiError> {
     match name {
-        NodeStatusInquiry::NAME => run(ctx, json, nodes::status).await,
+        NodeStatusRequest::NAME => run(ctx, json, nodes::status).await,
         LastBackupRequest::NAME => run(ctx, json, nodes::last_backup).await,
-        TopicLoadsInquiry::NAME => run(ctx, json, loads::of_topics).await,
-        PartitionLoadsInquiry::NAME => run(ctx, json, loads::of_partitions).await,
-        TierInquiry::NAME => run(ctx, json, tier::answer).await,
+        TopicLoadsRequest::NAME => run(ctx, json, loads::of_topics).await,
+        PartitionLoadsRequest::NAME => run(ctx, json, loads::of_partitions).await,
+        TierRequest::NAME => run(ctx, json, tier::answer).await,
         RebuildTier::NAME => run(ctx, json, tier::rebuild).await,
-        UnstableWritesInquiry::NAME => run(ctx, json, transactions::unstable).await,
-        TransactionOwnersInquiry::NAME => run(ctx, json, transactions::owners).await,
+        UnstableWritesRequest::NAME => run(ctx, json, transactions::unstable).await,
+        TransactionOwnersRequest::NAME => run(ctx, json, transactions::owners).await,
         ListGroupOverviews::NAME => run(ctx, json, groups::list).await,
-        GroupPageInquiry::NAME => run(ctx, json, groups::page).await,
+        GroupPageRequest::NAME => run(ctx, json, groups::page).await,
         InspectGroup::NAME => run(ctx, json, groups::inspect).await,
-        LagHistoryInquiry::NAME => run(ctx, json, groups::history).await,
+        LagHistoryRequest::NAME => run(ctx, json, groups::history).await,
         FindUnread::NAME => Box::pin(run(ctx, json, groups::unread)).await,
-        ShareRetriesInquiry::NAME => run(ctx, json, delays::of_group).await,
+        ShareRetriesRequest::NAME => run(ctx, json, delays::of_group).await,
         ShareProblemsRequest::NAME => run(ctx, json, delays::problems).await,
-        DelaysInquiry::NAME => run(ctx, json, delays::of_topic).await,
-        DelaySourcesInquiry::NAME => run(ctx, json, delays::sources).await,
-        RolesInquiry::NAME => run(ctx, json, roles::answer).await,
-        ClientsInquiry::NAME => run(ctx, json, clients::answer).await,
-        RefusalsInquiry::NAME => run(ctx, json, refusals::answer).await,
-        BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
-        MirrorsInquiry::NAME => run(ctx, json, mirrors::report).await,
+        DelaysRequest::NAME => run(ctx, json, delays::of_topic).await,
+        DelaySourcesRequest::NAME => run(ctx, json, delays::sources).await,
+        RolesRequest::NAME => run(ctx, json, roles::answer).await,
+        ClientsRequest::NAME => run(ctx, json, clients::answer).await,
+        RefusalsRequest::NAME => run(ctx, json, refusals::answer).await,
+        BalancingRequest::NAME => run(ctx, json, balancing::answer).await,
+        MirrorsRequest::NAME => run(ctx, json, mirrors::report).await,
         MirrorCommand::NAME => run(ctx, json, mirrors::command).await,
-        MembershipInquiry::NAME => run(ctx, json, mirrors::membership).await,
-        TakeoverInquiry::NAME => run(ctx, json, mirrors::takeover).await,
-        CredentialsInquiry::NAME => run(ctx, json, mirrors::credentials).await,
+        MembershipRequest::NAME => run(ctx, json, mirrors::membership).await,
+        TakeoverRequest::NAME => run(ctx, json, mirrors::takeover).await,
+        CredentialsRequest::NAME => run(ctx, json, mirrors::credentials).await,
         StartJob::NAME => run(ctx, json, jobs::give).await,
-        JobsInquiry::NAME => run(ctx, json, jobs::list).await,
-        JobPageInquiry::NAME => run(ctx, json, jobs::page).await,
-        LedEndsInquiry::NAME => run(ctx, json, jobs::led_ends).await,
-        KeysInquiry::NAME => run(ctx, json, jobs::keys).await,
-        UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
+        JobsRequest::NAME => run(ctx, json, jobs::list).await,
+        JobPageRequest::NAME => run(ctx, json, jobs::page).await,
+        LedEndsRequest::NAME => run(ctx, json, jobs::led_ends).await,
+        KeysRequest::NAME => run(ctx, json, jobs::keys).await,
+        UpgradeRequest::NAME => run(ctx, json, upgrade::report).await,
         SkipDamaged::NAME => run(ctx, json, damage::skip).await,
         ListConnectClusters::NAME => run(ctx, json, connect::clusters).await,
         ListConnectors::NAME => Box::pin(run(ctx, json, connect::list)).await,
@@ -119,7 +119,7 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
 
 /// The throttle time in a response to a question; `response` is its header and body.
 pub(crate) fn throttle_time(response: &Bytes) -> i32 {
-    let Ok((_, body)) = header::parse_response(response, INQUIRY_API, 0) else { return 0 };
+    let Ok((_, body)) = header::parse_response(response, ADMIN_API, 0) else { return 0 };
     AnswerHead::split(&body).map_or(0, |(head, _)| head.throttle_time_ms)
 }
 

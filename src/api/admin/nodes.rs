@@ -1,7 +1,7 @@
 //! The state of this node. A layer above this crate watches its health, and answers through a field of `Services`.
 
 use crate::context::Context;
-use ottla_admin::nodes::{LastBackup, LastBackupRequest, NodeReport, NodeStatusInquiry};
+use ottla_admin::nodes::{LastBackup, LastBackupRequest, NodeReport, NodeStatusRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_partitions::DiskCare;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -9,7 +9,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 /// The conditions whose details name damaged replicas.
 const NAMING_REPLICAS: [&str; 3] = ["records_unreadable", "replica_damaged", "index_damaged"];
 
-pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Option<NodeReport>, ApiError> {
+pub(super) async fn status(ctx: &Context, asked: NodeStatusRequest) -> Result<Option<NodeReport>, ApiError> {
     if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         return Ok(None);
     }

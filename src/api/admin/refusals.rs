@@ -1,13 +1,13 @@
 //! The refusals of this node: all of them with Describe on the cluster, else those of the asker's own principal.
 
 use crate::context::Context;
-use ottla_admin::refusals::{NodeRefusals, RefusalsInquiry, RefusedRequest};
+use ottla_admin::refusals::{NodeRefusals, RefusalsRequest, RefusedRequest};
 use ottla_base::error::ApiError;
 use ottla_broker::authorizer::{Question, Requester};
 use ottla_broker::facts::refusals::KeptRefusal;
 use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
-pub(super) async fn answer(ctx: &Context, _: RefusalsInquiry) -> Result<NodeRefusals, ApiError> {
+pub(super) async fn answer(ctx: &Context, _: RefusalsRequest) -> Result<NodeRefusals, ApiError> {
     let table = &ctx.services.refusals;
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     // A client must not learn the name of a topic by sending its id.

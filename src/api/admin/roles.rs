@@ -2,12 +2,12 @@
 
 use crate::acl_views::NO_AUTHORIZER;
 use crate::context::Context;
-use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleFacts, RolesInquiry};
+use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleFacts, RolesRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// Answers from the image, to a client that may list the ACLs.
-pub(super) async fn answer(ctx: &Context, inquiry: RolesInquiry) -> Result<RoleFacts, ApiError> {
+pub(super) async fn answer(ctx: &Context, request: RolesRequest) -> Result<RoleFacts, ApiError> {
     let security = &ctx.services.logins.settings;
     let settings =
         security.authorizer.as_ref().ok_or_else(|| ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER))?;
@@ -15,7 +15,7 @@ pub(super) async fn answer(ctx: &Context, inquiry: RolesInquiry) -> Result<RoleF
     let mut facts = RoleFacts {
         allows_without_acl: settings.allows_without_acl,
         reads_groups: security.reads_groups(),
-        is_super_user: inquiry.principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal)),
+        is_super_user: request.principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal)),
         ..RoleFacts::default()
     };
     let image = ctx.services.metadata.image();
@@ -27,7 +27,7 @@ pub(super) async fn answer(ctx: &Context, inquiry: RolesInquiry) -> Result<RoleF
             if facts.dormant_count <= DORMANT_MAX && dormant_bytes <= DORMANT_BYTES_MAX {
                 facts.dormant.push((membership.role, membership.member));
             }
-        } else if inquiry.principal.as_ref() == Some(&membership.member) {
+        } else if request.principal.as_ref() == Some(&membership.member) {
             facts.roles.push(membership.role);
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::context::Context;
 use crate::tier_survey::{survey_bucket, survey_tier};
-use ottla_admin::tier::{RebuildProgress, RebuildTier, TierInquiry, TierReport};
+use ottla_admin::tier::{RebuildProgress, RebuildTier, TierReport, TierRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::phrases::{byte_size, grouped};
 use ottla_metadata::gate::features::TIER_INDEXES;
@@ -22,7 +22,7 @@ const START_RETRIES: u32 = 5;
 /// How long this broker's metadata may take to show such a change.
 const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 
-pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierReport, ApiError> {
+pub(super) async fn answer(ctx: &Context, asked: TierRequest) -> Result<TierReport, ApiError> {
     let may_describe = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
     asked.topic.iter().try_for_each(|topic| ctx.require(Operation::Describe, ResourceType::Topic, topic))?;
     let image = ctx.services.metadata.image();

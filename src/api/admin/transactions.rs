@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 
 use crate::context::Context;
 use ottla_admin::transactions::{
-    TransactionOwner, TransactionOwners, TransactionOwnersInquiry, UNSTABLE_WRITES_MAX, UnstableWrite, UnstableWrites,
-    UnstableWritesInquiry,
+    TransactionOwner, TransactionOwners, TransactionOwnersRequest, UNSTABLE_WRITES_MAX, UnstableWrite, UnstableWrites,
+    UnstableWritesRequest,
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, ProducerId, internal_topics};
@@ -27,7 +27,7 @@ const UNDER_WAY: [TransactionState; 3] =
 const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Takes the lock of each hosted partition once, on a blocking thread.
-pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesInquiry) -> Result<UnstableWrites, ApiError> {
+pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesRequest) -> Result<UnstableWrites, ApiError> {
     let of_task = ctx.clone();
     let found = ctx.services.env.blocking(move || {
         let ctx = &of_task;
@@ -52,7 +52,7 @@ pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesInquiry) -> Res
     Ok(found.await)
 }
 
-pub(super) async fn owners(ctx: &Context, asked: TransactionOwnersInquiry) -> Result<TransactionOwners, ApiError> {
+pub(super) async fn owners(ctx: &Context, asked: TransactionOwnersRequest) -> Result<TransactionOwners, ApiError> {
     let image = ctx.services.metadata.image();
     let wanted = BTreeSet::from_iter(asked.producer_ids);
     let shards =

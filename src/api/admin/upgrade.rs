@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use ottla_admin::nodes::NodeStatusInquiry;
-use ottla_admin::upgrade::{NodeVersion, UpgradeInquiry, UpgradeReport, UpgradeStatus};
+use ottla_admin::nodes::NodeStatusRequest;
+use ottla_admin::upgrade::{NodeVersion, UpgradeReport, UpgradeRequest, UpgradeStatus};
 use ottla_base::error::ApiError;
 use ottla_base::ids::BrokerId;
 use ottla_base::version;
@@ -18,7 +18,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 const CONTROLLER_CHECKS: u32 = 5;
 const CONTROLLER_CHECK_PAUSE: Duration = Duration::from_millis(200);
 
-pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeReport, ApiError> {
+pub(super) async fn report(ctx: &Context, _: UpgradeRequest) -> Result<UpgradeReport, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let voters = voters_seen_by_observer(ctx).await;
     let image = ctx.services.metadata.image();
@@ -52,7 +52,7 @@ pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeRe
 /// A broker outside the quorum learns of the voters only through its health checks.
 async fn voters_seen_by_observer(ctx: &Context) -> Vec<BrokerId> {
     let reporter = ctx.services.node_reporter.get().filter(|_| ctx.services.metadata.controllers().is_empty());
-    match reporter.and_then(|report| report(NodeStatusInquiry::default())) {
+    match reporter.and_then(|report| report(NodeStatusRequest::default())) {
         Some(report) => report.await.voters.into_iter().map(BrokerId).collect(),
         None => Vec::new(),
     }
@@ -60,7 +60,7 @@ async fn voters_seen_by_observer(ctx: &Context) -> Vec<BrokerId> {
 
 async fn lacks_controller(ctx: &Context) -> bool {
     for _ in 0..CONTROLLER_CHECKS {
-        let Some(report) = ctx.services.node_reporter.get().and_then(|report| report(NodeStatusInquiry::default()))
+        let Some(report) = ctx.services.node_reporter.get().and_then(|report| report(NodeStatusRequest::default()))
         else {
             return false;
         };

@@ -24,7 +24,7 @@ use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::features::{SupportedFeature, supported_features};
 use crate::reply::Reply;
 use crate::table::{self, APIS, Api};
-use ottla_admin::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
+use ottla_admin::framing::{ADMIN_API, INQUIRING_SOFTWARE};
 use ottla_base::error::ErrorCode;
 use ottla_base::version::OTTLA_VERSION;
 use ottla_metadata::{ClusterImage, ResourceKind};
@@ -58,7 +58,7 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
     let mut apis: Vec<_> = apis.into_iter().map(|api| range(api, unstable, old)).collect();
     let is_own_client = *request.client_software_name == *INQUIRING_SOFTWARE;
     if !ctx.connection.controller && is_own_client {
-        apis.push(ApiVersion::default().with_api_key(INQUIRY_API));
+        apis.push(ApiVersion::default().with_api_key(ADMIN_API));
     }
     let mut features = feature_levels(&image);
     features.levels.retain(|feature| feature.name != OTTLA_VERSION || is_own_client || feature.finalized < feature.max);

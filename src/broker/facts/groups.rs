@@ -19,7 +19,7 @@ use super::rebalances::explained;
 use super::unread::UnreadLookups;
 use crate::handles::BrokerHandles;
 use crate::share::ShareOffsets;
-use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
+use ottla_admin::group_pages::{GroupPage, GroupPageRequest};
 use ottla_admin::groups::{
     CoordinatedGroups, FindUnread, GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LAG_HISTORY_STEP_MS,
     LagTrend, RECENT_REBALANCES_MS, UnreadRecords,
@@ -122,8 +122,8 @@ impl GroupLags {
 
     /// A page of the groups that `groups` lets pass, as if there were only the `topics`. If the inquiry names a topic,
     /// the groups that do not read it cost next to nothing.
-    pub async fn page(&self, inquiry: &GroupPageInquiry, groups: NameFilter<'_>, topics: NameFilter<'_>) -> GroupPage {
-        let only = inquiry.topic.as_deref();
+    pub async fn page(&self, request: &GroupPageRequest, groups: NameFilter<'_>, topics: NameFilter<'_>) -> GroupPage {
+        let only = request.topic.as_deref();
         let asked = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
         let (mut shards, is_loading) = self.ready_shards().await;
         let mut page = GroupPage { is_loading, ..GroupPage::default() };
@@ -134,7 +134,7 @@ impl GroupLags {
             let measured = self.measure(standings, topics, &mut waits).await;
             let now = self.env.wall_ms();
             let overviews = measured.into_iter().map(|group| group.overview(now));
-            page.add(inquiry, overviews.filter(|overview| only.is_none() || overview.topic_count > 0));
+            page.add(request, overviews.filter(|overview| only.is_none() || overview.topic_count > 0));
             page.is_loading |= is_incomplete;
         }
         page
@@ -147,8 +147,8 @@ impl GroupLags {
         topics: NameFilter<'_>,
         only: Option<&str>,
     ) -> CoordinatedGroups {
-        let inquiry = GroupPageInquiry { topic: only.map(str::to_owned), limit: usize::MAX, ..Default::default() };
-        self.page(&inquiry, groups, topics).await.into()
+        let request = GroupPageRequest { topic: only.map(str::to_owned), limit: usize::MAX, ..Default::default() };
+        self.page(&request, groups, topics).await.into()
     }
 
     /// One group, as if there were only the `topics`; `None` if there is no such group.

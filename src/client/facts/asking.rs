@@ -9,7 +9,7 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::retry::is_retriable;
 use crate::routes::Destination;
-use ottla_admin::framing::{AnswerHead, INQUIRY_API, join_question};
+use ottla_admin::framing::{ADMIN_API, AnswerHead, join_question};
 use ottla_admin::{Gathered, Inquiry, SilentNode};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
@@ -20,15 +20,15 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl KafkaClient {
     /// Asks one broker, and retries by the policy of this client.
-    pub async fn ask<I: Inquiry>(&self, to: Destination<'_>, inquiry: &I) -> Result<I::Answer, ClientError> {
-        let body = question(inquiry)?;
+    pub async fn ask<I: Inquiry>(&self, to: Destination<'_>, request: &I) -> Result<I::Answer, ClientError> {
+        let body = question(request)?;
         self.retry(|| self.ask_once::<I>(to, body.clone())).await
     }
 
     /// Asks all live brokers at the same time, once. One that fails or takes more than 3 seconds is `silent`; it is an
     /// error only if none answers.
-    pub async fn ask_all<I: Inquiry>(&self, inquiry: &I) -> Result<Gathered<I::Answer>, ClientError> {
-        let body = question(inquiry)?;
+    pub async fn ask_all<I: Inquiry>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
+        let body = question(request)?;
         self.gather(|node| self.ask_briefly::<I>(node, body.clone())).await
     }
 
@@ -67,7 +67,7 @@ impl KafkaClient {
         let broker = self.routes.find(to, self.request_timeout).await?;
         let unreadable = |why: &str| {
             let failure = PeerFailed::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
-            ClientError::NoResponse { broker: broker.clone(), api: INQUIRY_API, failure }
+            ClientError::NoResponse { broker: broker.clone(), api: ADMIN_API, failure }
         };
         let response = self.negotiator.inquire(&broker, body, self.request_timeout).await;
         let answer = response.and_then(|response| {
@@ -78,7 +78,7 @@ impl KafkaClient {
             let code = ErrorCode::from_code(head.error_code);
             let message = String::from_utf8_lossy(rest).into_owned();
             let refusal = Refusal { code, subject: format!("admin request \"{}\"", I::NAME), message };
-            Err(ClientError::Refused { broker: broker.clone(), api: INQUIRY_API, refusal })
+            Err(ClientError::Refused { broker: broker.clone(), api: ADMIN_API, refusal })
         });
         answer.inspect_err(|error| {
             self.note_error(error);
@@ -89,8 +89,8 @@ impl KafkaClient {
     }
 }
 
-pub(super) fn question<I: Inquiry>(inquiry: &I) -> Result<Bytes, ClientError> {
-    let json = serde_json::to_vec(inquiry).map_err(|why| ClientError::Invalid(why.to_string()))?;
+pub(super) fn question<I: Inquiry>(request: &I) -> Result<Bytes, ClientError> {
+    let json = serde_json::to_vec(request).map_err(|why| ClientError::Invalid(why.to_string()))?;
     Ok(join_question(I::NAME, &json).into())
 }
 

@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::SilentNode;
-use ottla_admin::clients::{ClientsInquiry, ConnectedClient};
+use ottla_admin::clients::{ClientsRequest, ConnectedClient};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ConnectedClients {
@@ -21,12 +21,12 @@ pub struct ConnectedClients {
 impl KafkaClient {
     /// The clients that are connected, or those that have written or read a topic.
     pub async fn connected_clients(&self, topic: Option<&str>) -> Result<ConnectedClients, ClientError> {
-        self.find_clients(&ClientsInquiry { topic: topic.map(str::to_owned), ..ClientsInquiry::default() }).await
+        self.find_clients(&ClientsRequest { topic: topic.map(str::to_owned), ..ClientsRequest::default() }).await
     }
 
     /// The connected clients that an inquiry describes.
-    pub async fn find_clients(&self, inquiry: &ClientsInquiry) -> Result<ConnectedClients, ClientError> {
-        let gathered = self.ask_all(inquiry).await?;
+    pub async fn find_clients(&self, request: &ClientsRequest) -> Result<ConnectedClients, ClientError> {
+        let gathered = self.ask_all(request).await?;
         Ok(ConnectedClients {
             is_everybodys: gathered.answers.iter().all(|(_, node)| node.is_everybodys),
             has_more: gathered.answers.iter().any(|(_, node)| node.has_more),

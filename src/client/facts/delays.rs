@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::delays::{
-    DelayedPartition, DelaysInquiry, ShareProblem, ShareProblemsRequest, ShareRetries, ShareRetriesInquiry,
+    DelayedPartition, DelaysRequest, ShareProblem, ShareProblemsRequest, ShareRetries, ShareRetriesRequest,
 };
 
 /// The delivery of a delay topic. The sums are `None` unless every partition has reported them.
@@ -32,7 +32,7 @@ pub async fn delay_overview(
     topic: &str,
     count: usize,
 ) -> Result<Option<DelayOverview>, ClientError> {
-    let answers = client.ask_all(&DelaysInquiry { topic: topic.to_owned() }).await?.answers;
+    let answers = client.ask_all(&DelaysRequest { topic: topic.to_owned() }).await?.answers;
     let mut partitions = Vec::from_iter(answers.into_iter().flat_map(|(_, partitions)| partitions));
     // During a leader change, two brokers may report a partition.
     partitions.sort_by_key(|delayed| delayed.partition);
@@ -57,7 +57,7 @@ pub async fn delay_overview(
 
 /// The retries of a share group on the brokers that respond.
 pub async fn share_retries(client: &KafkaClient, group: &str) -> Result<ShareRetries, ClientError> {
-    let gathered = client.ask_all(&ShareRetriesInquiry { group: group.to_owned() }).await?;
+    let gathered = client.ask_all(&ShareRetriesRequest { group: group.to_owned() }).await?;
     let is_complete = gathered.silent.is_empty() && gathered.answers.iter().all(|(_, retries)| retries.is_complete);
     let mut sum = ShareRetries { is_complete, ..ShareRetries::default() };
     gathered.answers.into_iter().for_each(|(_, retries)| sum.add(retries));

@@ -8,8 +8,8 @@ use super::asking::question;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
-use ottla_admin::group_pages::{GroupCounts, GroupPage, GroupPageInquiry};
-use ottla_admin::groups::{GroupFacts, GroupOverview, InspectGroup, LagHistoryInquiry, ListGroupOverviews};
+use ottla_admin::group_pages::{GroupCounts, GroupPage, GroupPageRequest};
+use ottla_admin::groups::{GroupFacts, GroupOverview, InspectGroup, LagHistoryRequest, ListGroupOverviews};
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::BrokerId;
 
@@ -29,8 +29,8 @@ pub struct GroupOverviews {
 impl KafkaClient {
     /// Every group that the client may describe; or those that read `topic`, with their lag in it alone.
     pub async fn group_overviews(&self, topic: Option<&str>) -> Result<GroupOverviews, ClientError> {
-        let inquiry = GroupPageInquiry { topic: topic.map(str::to_owned), ..GroupPageInquiry::default() };
-        Ok(group_rows(self, inquiry, 0..usize::MAX).await?.0)
+        let request = GroupPageRequest { topic: topic.map(str::to_owned), ..GroupPageRequest::default() };
+        Ok(group_rows(self, request, 0..usize::MAX).await?.0)
     }
 
     /// The lag of a group in each partition, and its last rebalances; `None` if there is no such group.
@@ -44,26 +44,26 @@ impl KafkaClient {
 /// The lag of a group over the last hour: times with the lag in offsets, oldest first.
 pub async fn lag_history(client: &KafkaClient, group: &str) -> Result<Vec<(i64, i64)>, ClientError> {
     let coordinator = Destination::Coordinator(CoordinatorType::Group, group);
-    client.ask(coordinator, &LagHistoryInquiry { group: group.to_owned() }).await
+    client.ask(coordinator, &LagHistoryRequest { group: group.to_owned() }).await
 }
 
 /// The `rows` of the list that `inquiry` selects and sorts. The brokers send no later rows, and earlier ones in pieces.
 pub async fn group_rows(
     client: &KafkaClient,
-    mut inquiry: GroupPageInquiry,
+    mut request: GroupPageRequest,
     rows: Range<usize>,
 ) -> Result<(GroupOverviews, GroupCounts), ClientError> {
     let mut found = GroupOverviews::default();
     let mut passed = 0;
     loop {
-        inquiry.limit = ROWS_A_REQUEST.min(rows.end - passed);
-        let Gathered { answers, silent } = client.gather(|node| page_of(client, node, &inquiry)).await?;
+        request.limit = ROWS_A_REQUEST.min(rows.end - passed);
+        let Gathered { answers, silent } = client.gather(|node| page_of(client, node, &request)).await?;
         let loading = answers.iter().filter(|(_, page)| page.is_loading);
         let loading = loading.map(|(node, _)| SilentNode { node: *node, why: LOADING.into() });
         found.silent.extend(silent.into_iter().chain(loading));
-        let page = GroupPage::join(&inquiry, answers.into_iter().map(|(_, page)| page).collect());
+        let page = GroupPage::join(&request, answers.into_iter().map(|(_, page)| page).collect());
         let count = page.groups.len();
-        inquiry.after = page.groups.last().cloned();
+        request.after = page.groups.last().cloned();
         found.groups.extend(page.groups.into_iter().take(rows.end - passed).skip(rows.start.saturating_sub(passed)));
         passed += count;
         if !page.has_more || passed >= rows.end || rows.start >= page.counts.matching {
@@ -75,13 +75,13 @@ pub async fn group_rows(
 }
 
 /// A broker that predates pages sends its whole list.
-async fn page_of(client: &KafkaClient, node: BrokerId, inquiry: &GroupPageInquiry) -> Result<GroupPage, ClientError> {
-    match client.ask_briefly::<GroupPageInquiry>(node, question(inquiry)?).await {
+async fn page_of(client: &KafkaClient, node: BrokerId, request: &GroupPageRequest) -> Result<GroupPage, ClientError> {
+    match client.ask_briefly::<GroupPageRequest>(node, question(request)?).await {
         Err(error) if error.lacks_facts() => {
-            let all = question(&ListGroupOverviews { topic: inquiry.topic.clone() })?;
+            let all = question(&ListGroupOverviews { topic: request.topic.clone() })?;
             let all = client.ask_briefly::<ListGroupOverviews>(node, all).await?;
             let mut page = GroupPage { is_loading: all.is_loading || all.left_out > 0, ..GroupPage::default() };
-            page.add(inquiry, all.groups);
+            page.add(request, all.groups);
             Ok(page)
         }
         page => page,

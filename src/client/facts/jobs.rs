@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::Destination;
-use ottla_admin::jobs::{JobAction, JobList, JobPageInquiry, JobsInquiry, KeysInquiry, NodeKeys, StartJob, to_hex};
+use ottla_admin::jobs::{JobAction, JobList, JobPageRequest, JobsRequest, KeysRequest, NodeKeys, StartJob, to_hex};
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::KafkaUuid;
 use ottla_records::key_hash;
@@ -35,7 +35,7 @@ impl KafkaClient {
         let id = self.ask(Destination::Any, &job).await?;
         let deadline = self.env().now() + SPREAD_TIMEOUT;
         loop {
-            let Gathered { answers, silent: mut unconfirmed } = self.ask_all(&JobsInquiry { id: Some(id) }).await?;
+            let Gathered { answers, silent: mut unconfirmed } = self.ask_all(&JobsRequest { id: Some(id) }).await?;
             let behind = answers.iter().filter(|(_, list)| list.in_effect < id);
             let silent = unconfirmed.len();
             unconfirmed.extend(
@@ -50,17 +50,17 @@ impl KafkaClient {
 
     /// One job, or all, as one broker knows them.
     pub async fn orders(&self, id: Option<u32>) -> Result<JobList, ClientError> {
-        self.ask(Destination::Any, &JobsInquiry { id }).await
+        self.ask(Destination::Any, &JobsRequest { id }).await
     }
 
     /// The root key of each live broker, and how far its topics are encrypted.
     pub async fn keys(&self) -> Result<Gathered<NodeKeys>, ClientError> {
-        self.ask_all(&KeysInquiry {}).await
+        self.ask_all(&KeysRequest {}).await
     }
 }
 
 /// All jobs that `asked` selects, archived ones included, page by page. An older broker returns every job.
-pub async fn all_jobs(client: &KafkaClient, mut asked: JobPageInquiry) -> Result<JobList, ClientError> {
+pub async fn all_jobs(client: &KafkaClient, mut asked: JobPageRequest) -> Result<JobList, ClientError> {
     let mut list = JobList::default();
     loop {
         let page = match client.ask(Destination::Any, &asked).await {

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_admin::loads::{PartitionLoad, PartitionLoadsInquiry, TopicLoad, TopicLoadsInquiry};
+use ottla_admin::loads::{PartitionLoad, PartitionLoadsRequest, TopicLoad, TopicLoadsRequest};
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::PartitionIndex;
 
@@ -48,7 +48,7 @@ pub struct PartitionSkew {
 impl KafkaClient {
     /// The size and the traffic of every topic, with one question to each broker.
     pub async fn topic_loads(&self) -> Result<TopicLoads, ClientError> {
-        let Gathered { answers, silent } = self.ask_all(&TopicLoadsInquiry {}).await?;
+        let Gathered { answers, silent } = self.ask_all(&TopicLoadsRequest {}).await?;
         let mut topics = BTreeMap::<String, TopicLoad>::new();
         for (topic, load) in answers.into_iter().flat_map(|(_, loads)| loads) {
             topics.entry(topic).or_default().add(&load);
@@ -58,7 +58,7 @@ impl KafkaClient {
 
     /// The offsets, the size and the traffic of each partition of a topic; none if the topic does not exist.
     pub async fn partition_loads(&self, topic: &str) -> Result<PartitionLoads, ClientError> {
-        let Gathered { answers, silent } = self.ask_all(&PartitionLoadsInquiry { topic: topic.to_owned() }).await?;
+        let Gathered { answers, silent } = self.ask_all(&PartitionLoadsRequest { topic: topic.to_owned() }).await?;
         let loads = answers.into_iter().flat_map(|(_, loads)| loads);
         let partitions: BTreeMap<_, _> = loads.map(|load| (load.partition, load)).collect();
         let mut total = TopicLoad::default();

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::mirrors::{
-    MirrorFacts, MirrorState, MirroredPartitionFacts, MirroredTopicFacts, MirrorsInquiry, MirrorsReport,
+    MirrorFacts, MirrorState, MirroredPartitionFacts, MirroredTopicFacts, MirrorsReport, MirrorsRequest,
 };
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::Offset;
@@ -35,7 +35,7 @@ pub struct MirrorFigures {
 impl KafkaClient {
     /// All mirrors, without the topics and groups that this client may not describe.
     pub async fn mirrors(&self) -> Result<ClusterMirrors, ClientError> {
-        Ok(ClusterMirrors::joined(self.ask_all(&MirrorsInquiry {}).await?))
+        Ok(ClusterMirrors::joined(self.ask_all(&MirrorsRequest {}).await?))
     }
 }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::SilentNode;
-use ottla_admin::refusals::{RefusalsInquiry, RefusedRequest};
+use ottla_admin::refusals::{RefusalsRequest, RefusedRequest};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterRefusals {
@@ -25,7 +25,7 @@ pub struct ClusterRefusals {
 impl KafkaClient {
     /// What the brokers have refused since they started, and why.
     pub async fn refusals(&self) -> Result<ClusterRefusals, ClientError> {
-        let gathered = self.ask_all(&RefusalsInquiry {}).await?;
+        let gathered = self.ask_all(&RefusalsRequest {}).await?;
         let nodes = || gathered.answers.iter().map(|(_, node)| node);
         Ok(ClusterRefusals {
             since_ms: nodes().map(|node| node.since_ms).min().unwrap_or(0),

@@ -15,7 +15,7 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::Destination;
-use ottla_admin::nodes::{ClusterSurvey, DiskFacts, NodeStatusInquiry, SurveyedBroker};
+use ottla_admin::nodes::{ClusterSurvey, DiskFacts, NodeStatusRequest, SurveyedBroker};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 
@@ -26,7 +26,7 @@ impl KafkaClient {
     pub async fn cluster_status(&self, with_history: bool) -> Result<ClusterStatus, ClientError> {
         let cluster = self.describe_cluster().await?;
         let once = self.with_retries(RetryPolicy::NEVER).with_request_timeout(ANSWER_TIMEOUT);
-        let asked = NodeStatusInquiry { with_history };
+        let asked = NodeStatusRequest { with_history };
         let replies = join_all(cluster.brokers.iter().map(|broker| once.reply_of(broker.id, &asked))).await;
         let mut found =
             ClusterFindings::of(cluster.id, cluster.brokers.iter().map(|it| it.id.0).zip(replies).collect());
@@ -52,7 +52,7 @@ impl KafkaClient {
         Ok(found.judge(with_history))
     }
 
-    async fn reply_of(&self, node: BrokerId, asked: &NodeStatusInquiry) -> NodeReply {
+    async fn reply_of(&self, node: BrokerId, asked: &NodeStatusRequest) -> NodeReply {
         match self.env().timeout(ANSWER_TIMEOUT, self.ask(Destination::Node(node), asked)).await {
             Some(Ok(Some(report))) => NodeReply::Facts(Box::new(report)),
             Some(Ok(None)) => NodeReply::NotAllowed,

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::tier::{
-    BucketFacts, PartitionTierFacts, TierInquiry, TierMode, TierReport, TierSizes, TopicTierFacts,
+    BucketFacts, PartitionTierFacts, TierMode, TierReport, TierRequest, TierSizes, TopicTierFacts,
 };
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::PartitionIndex;
@@ -29,7 +29,7 @@ pub struct TierOverview {
 impl KafkaClient {
     /// Of all topics, or of one with its partitions; with one question to each broker.
     pub async fn tier_overview(&self, topic: Option<&str>) -> Result<TierOverview, ClientError> {
-        Ok(TierOverview::of(self.ask_all(&TierInquiry { topic: topic.map(str::to_owned) }).await?))
+        Ok(TierOverview::of(self.ask_all(&TierRequest { topic: topic.map(str::to_owned) }).await?))
     }
 }
 

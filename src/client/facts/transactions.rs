@@ -20,7 +20,7 @@ use crate::routes::Destination;
 use crate::text::text;
 use ottla_admin::clients::ConnectedClient;
 use ottla_admin::transactions::{
-    TransactionOwner, TransactionOwners, TransactionOwnersInquiry, UnstableWrite, UnstableWritesInquiry,
+    TransactionOwner, TransactionOwners, TransactionOwnersRequest, UnstableWrite, UnstableWritesRequest,
 };
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
@@ -108,7 +108,7 @@ impl KafkaClient {
     }
 
     async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
-        let asked = UnstableWritesInquiry { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
+        let asked = UnstableWritesRequest { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
         let Gathered { answers, mut silent } = self.ask_all(&asked).await?;
         let left_out = answers.iter().map(|(_, answer)| answer.left_out).sum();
         let mut writes: Vec<_> = answers.into_iter().flat_map(|(_, answer)| answer.writes).collect();
@@ -116,7 +116,7 @@ impl KafkaClient {
         if producer_ids.is_empty() {
             return Ok(OpenTransactions { silent, ..OpenTransactions::default() });
         }
-        let coordinators = self.ask_all(&TransactionOwnersInquiry { producer_ids }).await?;
+        let coordinators = self.ask_all(&TransactionOwnersRequest { producer_ids }).await?;
         let owners = KnownOwners::of(&coordinators);
         silent.extend(coordinators.silent.iter().cloned());
         if writes.iter().any(|write| owners.standing(write).0 == TransactionStanding::Hanging) {

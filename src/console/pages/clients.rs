@@ -8,7 +8,7 @@ use crate::kit::parts::{
     Tone, badge, banner, card, command, empty, moment, name, none, properties, silent_nodes, stat,
 };
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
-use ottla_admin::clients::{ClientChannel, ClientTopicUse, ClientsInquiry, ConnectedClient};
+use ottla_admin::clients::{ClientChannel, ClientTopicUse, ClientsRequest, ConnectedClient};
 use ottla_base::phrases::{byte_size, counted, grouped, time_span};
 use ottla_client::facts::ConnectedClients;
 
@@ -47,8 +47,8 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageOutcome {
-    let inquiry = ClientsInquiry { topics_max: Some(TOPICS_LISTED), ..ClientsInquiry::default() };
-    let found = visit.client().find_clients(&inquiry).await?;
+    let request = ClientsRequest { topics_max: Some(TOPICS_LISTED), ..ClientsRequest::default() };
+    let found = visit.client().find_clients(&request).await?;
     let now_ms = visit.now_ms();
     let table = with_identity(Listing::new("Clients", &found.clients), &visit)
         .searched(|client| {
@@ -78,13 +78,13 @@ async fn show(visit: Visit) -> PageOutcome {
         .map_err(|_| PageFailure::invalid("The 'host' parameter in the URL must be an IP address"))?;
     let principal = Some(principal.to_owned());
     let client_id = Some(id.to_owned());
-    let inquiry = ClientsInquiry { principal, client_id, host: Some(host), ..ClientsInquiry::default() };
+    let request = ClientsRequest { principal, client_id, host: Some(host), ..ClientsRequest::default() };
     let kafka = visit.client();
-    let (found, refused) = join(kafka.find_clients(&inquiry), kafka.refusals()).await;
+    let (found, refused) = join(kafka.find_clients(&request), kafka.refusals()).await;
     let found = found?;
     let mut refused = refused?.refusals;
     refused.retain(|row| {
-        Some(&row.principal) == inquiry.principal.as_ref()
+        Some(&row.principal) == request.principal.as_ref()
             && row.client_id == id
             && row.hosts.contains(&host.to_string())
     });

@@ -15,7 +15,7 @@ use super::PageRoutes;
 use crate::kit::parts::{Tone, banner, card, command, empty, name, silent_nodes};
 use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
 use ottla_admin::delays::ShareProblem;
-use ottla_admin::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageInquiry, GroupSort};
+use ottla_admin::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageRequest, GroupSort};
 use ottla_admin::groups::GroupOverview;
 use ottla_base::phrases::{counted, grouped, shell_word, time_span};
 use ottla_client::facts::{GroupOverviews, group_rows, share_problems};
@@ -121,13 +121,13 @@ pub(super) async fn find(
     let topic = topic.map(str::to_owned);
     let filter = query.filter.into();
     let is_descending = query.sort.starts_with('-');
-    let inquiry = GroupPageInquiry { topic, filter, sort, is_descending, ..GroupPageInquiry::default() };
+    let request = GroupPageRequest { topic, filter, sort, is_descending, ..GroupPageRequest::default() };
     let _memory = visit.caller.reserve_list(ClusterList::GroupPage).await?;
     let client = visit.client();
     let wanted = query.rows(usize::MAX);
-    let (found, counts) = group_rows(&client, inquiry.clone(), wanted.clone()).await?;
+    let (found, counts) = group_rows(&client, request.clone(), wanted.clone()).await?;
     match query.rows(counts.matching) {
-        last if last.start < wanted.start => Ok(group_rows(&client, inquiry, last).await?),
+        last if last.start < wanted.start => Ok(group_rows(&client, request, last).await?),
         _ => Ok((found, counts)),
     }
 }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, banner, name};
 use crate::kit::{PageFailure, Visit};
-use ottla_admin::group_pages::{GroupPageInquiry, GroupSort};
+use ottla_admin::group_pages::{GroupPageRequest, GroupSort};
 use ottla_admin::groups::{GroupOverview, LagTrend};
 use ottla_base::phrases::{counted, time_span};
 use ottla_client::facts::{group_rows, share_problems};
@@ -32,11 +32,11 @@ pub(super) async fn needing_attention(visit: &Visit) -> Markup {
 
 async fn listed(visit: &Visit) -> Result<Markup, PageFailure> {
     // A stalled group with members is more urgent than one that may have been abandoned.
-    let request = GroupPageInquiry {
+    let request = GroupPageRequest {
         filter: LagTrend::Stalled.name().into(),
         sort: GroupSort::Members,
         is_descending: true,
-        ..GroupPageInquiry::default()
+        ..GroupPageRequest::default()
     };
     let _memory = visit.caller.reserve_list(ClusterList::GroupPage).await?;
     let client = visit.client();

@@ -9,7 +9,7 @@ use super::divergence::DivergedEpochs;
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_admin::jobs::{JobAction, JobDetails, JobPage, JobPageInquiry, from_hex};
+use ottla_admin::jobs::{JobAction, JobDetails, JobPage, JobPageRequest, from_hex};
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{ClientError, Destination, KafkaClient, PartitionName};
@@ -226,12 +226,12 @@ async fn for_each_job(
     }
 }
 
-fn with_hashes(after: u32, topics: Vec<String>) -> JobPageInquiry {
-    JobPageInquiry { after, topics, with_hashes: true, is_for_mirror: true }
+fn with_hashes(after: u32, topics: Vec<String>) -> JobPageRequest {
+    JobPageRequest { after, topics, with_hashes: true, is_for_mirror: true }
 }
 
 /// Kafka has no jobs, and Ottla 0.1 has no pages.
-async fn page(client: &KafkaClient, asked: &JobPageInquiry) -> Result<JobPage, ClientError> {
+async fn page(client: &KafkaClient, asked: &JobPageRequest) -> Result<JobPage, ClientError> {
     match client.ask(Destination::Any, asked).await {
         Err(why) if why.lacks_facts() => {}
         page => return page,

@@ -11,7 +11,7 @@ use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Truncating};
 use ottla_admin::mirrors::MirrorNotice;
-use ottla_admin::standby::{Takeover, TakeoverInquiry};
+use ottla_admin::standby::{Takeover, TakeoverRequest};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{DELAY_GROUP_PREFIX, Offset};
 use ottla_client::{Destination, GroupFamily, KafkaClient, PartitionName, StoredCommit};
@@ -143,7 +143,7 @@ async fn note_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bo
 }
 
 async fn takeover(link: &MirrorLink) -> Result<Takeover, String> {
-    let asked = TakeoverInquiry { cluster_id: link.parts.metadata.image().cluster_id.to_string() };
+    let asked = TakeoverRequest { cluster_id: link.parts.metadata.image().cluster_id.to_string() };
     Ok(link.source.ask(Destination::Any, &asked).await?)
 }
 

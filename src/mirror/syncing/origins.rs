@@ -12,7 +12,7 @@ use super::access::{
 use super::user_history::{SALTS, SeenSalts, outdated_note};
 use super::users::{SourceUsers, is_super_user, local_users};
 use crate::link::MirrorLink;
-use ottla_admin::standby::{Takeover, TakeoverInquiry};
+use ottla_admin::standby::{Takeover, TakeoverRequest};
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{Destination, KafkaClient, is_retriable};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic, ProducerIdSpace, mirrored_copies};
@@ -104,7 +104,7 @@ async fn of_history(link: &MirrorLink, local: &KafkaClient, copies: &mut Vec<Str
 /// failback must not undo a revocation either.
 async fn of_earlier_failover(link: &MirrorLink, local: &KafkaClient) -> Result<Vec<String>, String> {
     let image = link.parts.metadata.image();
-    let request = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
+    let request = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
     let Takeover { topics, mut copies, .. } = match link.source.ask(Destination::Any, &request).await {
         Err(why) if why.lacks_facts() || !is_retriable(why.code()) => return Ok(Vec::new()),
         response => response?,

@@ -4,7 +4,7 @@
 use super::notices::Notices;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_admin::mirrors::MembershipInquiry;
+use ottla_admin::mirrors::MembershipRequest;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_client::{ClientError, ConfigResource, Destination};
@@ -39,7 +39,7 @@ pub async fn check(link: &MirrorLink, view: &SourceView, topics: &[&str], notice
 
 /// The value of the setting on the first source broker that responds. It is empty if the source is not Ottla.
 async fn source_policies(link: &MirrorLink, view: &SourceView) -> Result<String, ClientError> {
-    match link.source.ask(Destination::Any, &MembershipInquiry { incarnation: 0 }).await {
+    match link.source.ask(Destination::Any, &MembershipRequest { incarnation: 0 }).await {
         Err(why) if why.lacks_facts() => return Ok(String::new()),
         response => response?,
     };

@@ -15,7 +15,7 @@ use crate::link::MirrorLink;
 use crate::source::SourceView;
 use crate::survey::SourceSurvey;
 use ottla_admin::mirrors::{MirrorNotice, MirrorState};
-use ottla_admin::standby::{Takeover, TakeoverInquiry};
+use ottla_admin::standby::{Takeover, TakeoverRequest};
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
@@ -253,7 +253,7 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
 /// The topics that the source has copied from here, by their ID here, with the epoch in which it took them over. While
 /// it still copies one, its new records are this cluster's own. `None` if the source does not respond.
 async fn reversed_topics(link: &MirrorLink, image: &ClusterImage) -> Option<BTreeMap<u128, LeaderEpoch>> {
-    let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
+    let asked = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
     let Takeover { topics, following, .. } = match link.source.ask(Destination::Any, &asked).await {
         Err(why) if why.lacks_facts() || !is_retriable(why.code()) => Takeover::default(),
         answer => answer.ok()?,

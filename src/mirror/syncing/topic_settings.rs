@@ -10,7 +10,7 @@ use super::notices::{Area, Notices};
 use super::protection;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_admin::jobs::KeysInquiry;
+use ottla_admin::jobs::KeysRequest;
 use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source, is_of_the_tier};
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::error::ErrorCode;
@@ -159,7 +159,7 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
         return Ok(BTreeSet::new());
     }
     // One broker is asked first, so that a Kafka cluster is not connected to as a whole.
-    match link.source.ask(Destination::Any, &KeysInquiry {}).await {
+    match link.source.ask(Destination::Any, &KeysRequest {}).await {
         Err(error) if error.lacks_facts() || !is_retriable(error.code()) => return Ok(BTreeSet::new()),
         answer => answer?,
     };

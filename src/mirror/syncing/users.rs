@@ -13,7 +13,7 @@ use super::notices::{Area, Notices, named};
 use super::user_history::{OUTDATED, SALTS, SeenSalts, UserRevocation, outdated_note};
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::MirrorNotice;
-use ottla_admin::standby::{CredentialsInquiry, UserCredential};
+use ottla_admin::standby::{CredentialsRequest, UserCredential};
 use ottla_base::error::ErrorCode;
 use ottla_client::Destination;
 use ottla_client::migration::NameChoice;
@@ -48,7 +48,7 @@ impl SourceUsers {
         if link.settings.users.is_none() {
             return Ok(SourceUsers::Listed(CredentialMap::new()));
         }
-        match link.source.ask(Destination::Any, &CredentialsInquiry {}).await {
+        match link.source.ask(Destination::Any, &CredentialsRequest {}).await {
             Err(why) if why.lacks_facts() => Ok(SourceUsers::Unsupported),
             Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::ClusterAuthorizationFailed].contains(&why.code()) => {
                 Ok(SourceUsers::Denied)

@@ -34,7 +34,7 @@ use ottla_admin::nodes::{ClusterSurvey, QuorumFacts};
 use ottla_api::Services;
 use ottla_base::ids::TopicIdPartition;
 use ottla_broker::deadlines::millis;
-use ottla_metadata::{ClusterImage, ImageIndex, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
+use ottla_metadata::{ClusterImage, ImageIndex, MetadataRecord, QuorumRequest, QuorumState, Unreached};
 use ottla_metrics::Condition;
 
 /// The pause between two looks; the shorter one during an election, and while a node that has just started catches up.
@@ -51,7 +51,7 @@ const NOT_CHECKED: &str = "this node has not checked the quorum yet, so the clus
 /// The health of a node.
 pub struct Health {
     services: Arc<Services>,
-    inquiry: QuorumInquiry,
+    inquiry: QuorumRequest,
     users: FormattedUsers,
     mirrors: MirrorHealth,
     tier: TierHealth,
@@ -83,14 +83,14 @@ struct HealthLook {
 
 impl Health {
     /// `formatted`: the records that this node's directory was formatted with.
-    pub fn new(services: Arc<Services>, inquiry: QuorumInquiry, formatted: Vec<MetadataRecord>) -> Health {
+    pub fn new(services: Arc<Services>, request: QuorumRequest, formatted: Vec<MetadataRecord>) -> Health {
         let is_first_start =
             services.metadata.voter_directory().is_some() && services.metadata.image().cluster_id.is_none();
         let users = FormattedUsers::new(formatted, is_first_start);
         let (mirrors, tier, survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
         Health {
             services,
-            inquiry,
+            inquiry: request,
             users,
             mirrors,
             tier,

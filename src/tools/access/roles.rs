@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acls::{ALL_ACLS, add_acls, remove_acls};
 use super::error::AccessError;
 use super::propagation::becomes_visible;
-use ottla_admin::roles::{RoleFacts, RolesInquiry};
+use ottla_admin::roles::{RoleFacts, RolesRequest};
 use ottla_base::phrases::counted;
 use ottla_client::{Destination, KafkaClient};
 use ottla_security::acl::Acl;
@@ -46,7 +46,7 @@ impl ClusterAccess {
     pub async fn read(client: &KafkaClient, principal: Option<&str>) -> Result<ClusterAccess, AccessError> {
         let mut acls = client.describe_acls(&ALL_ACLS).await?;
         acls.sort_unstable();
-        let facts = match client.ask(Destination::Any, &RolesInquiry { principal: principal.map(String::from) }).await {
+        let facts = match client.ask(Destination::Any, &RolesRequest { principal: principal.map(String::from) }).await {
             Err(error) if error.lacks_facts() => None,
             answer => Some(answer?),
         };
@@ -114,9 +114,9 @@ impl ClusterAccess {
         self.role(role)?;
         client.create_acls(&membership_acls(role, members)?).await?;
         for member in members {
-            let inquiry = RolesInquiry { principal: Some(member.clone()) };
+            let request = RolesRequest { principal: Some(member.clone()) };
             let counts =
-                || async { Ok(client.ask(Destination::Any, &inquiry).await?.roles.iter().any(|it| it == role)) };
+                || async { Ok(client.ask(Destination::Any, &request).await?.roles.iter().any(|it| it == role)) };
             if !becomes_visible(client, counts).await {
                 return Err(AccessError::Invalid(format!(
                     "The role was assigned to {member}, but the assignment has not taken effect yet. If the active \

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::error::BalancingError;
-use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, is_retriable};
 
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -17,8 +17,8 @@ const QUIET_RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5)
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
 /// The work as it is, or as it would be with the requests of `inquiry`.
-pub async fn report(client: &KafkaClient, inquiry: &BalancingInquiry) -> Result<BalancingReport, BalancingError> {
-    Ok(client.ask(Destination::Any, inquiry).await?)
+pub async fn report(client: &KafkaClient, request: &BalancingRequest) -> Result<BalancingReport, BalancingError> {
+    Ok(client.ask(Destination::Any, request).await?)
 }
 
 /// Returns the first report for which `is_over` holds. `show` gets those before it, and the errors that are retried.
@@ -32,7 +32,7 @@ pub async fn follow(
     let mut answered = env.now();
     loop {
         let asked = env.now();
-        match client.ask(Destination::Any, &BalancingInquiry::default()).await {
+        match client.ask(Destination::Any, &BalancingRequest::default()).await {
             Ok(report) if is_over(&report) => return Ok(report),
             Ok(report) => {
                 answered = env.now();

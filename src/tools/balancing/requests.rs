@@ -8,7 +8,7 @@ use super::error::BalancingError;
 use super::following::report;
 use super::words::{id_list, subject};
 use ottla_admin::balancing::{
-    BALANCE_ONCE, BALANCE_ONCE_FACTOR, BALANCE_THROTTLE, BalancingInquiry, BalancingReport, DRAIN_BROKERS,
+    BALANCE_ONCE, BALANCE_ONCE_FACTOR, BALANCE_THROTTLE, BalancingReport, BalancingRequest, DRAIN_BROKERS,
 };
 use ottla_base::phrases::counted;
 use ottla_client::{ConfigChange, ConfigResource, KafkaClient, ListChange, RetryPolicy};
@@ -61,8 +61,8 @@ pub async fn plan_run(
     moves_named: usize,
 ) -> Result<BalancingReport, BalancingError> {
     let replication_factor = factor.map_or(0, usize::from);
-    let inquiry = BalancingInquiry { balance: true, replication_factor, moves_named, drain: Vec::new() };
-    let plan = report(client, &inquiry).await?;
+    let request = BalancingRequest { balance: true, replication_factor, moves_named, drain: Vec::new() };
+    let plan = report(client, &request).await?;
     let staying = plan.brokers.iter().filter(|it| it.is_registered && !it.is_draining && !it.is_gone).count();
     if replication_factor > staying {
         return Err(BalancingError::Invalid(format!(

@@ -15,7 +15,7 @@ use kafka_protocol::protocol::Request;
 
 use super::report::Check;
 use super::{AdvertisedVersions, CLIENT_ID, TIMEOUT, Target};
-use ottla_admin::nodes::NodeStatusInquiry;
+use ottla_admin::nodes::NodeStatusRequest;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::printable;
 use ottla_client::{Connector, Destination, KafkaClient, RetryPolicy, text};
@@ -119,7 +119,7 @@ impl Probes<'_> {
     /// What is wrong, if the broker is Ottla and tells this client. It is no difference from Kafka.
     async fn conditions(&mut self) {
         let client = self.client.with_retries(RetryPolicy::NEVER);
-        let report = client.ask(Destination::Any, &NodeStatusInquiry::default()).await;
+        let report = client.ask(Destination::Any, &NodeStatusRequest::default()).await;
         for it in report.ok().flatten().into_iter().flat_map(|report| report.own.conditions) {
             let line = format!("{}: {}. {}", it.text, it.details, it.solution);
             self.cluster.push(("condition".into(), printable(&line).into_owned()));

@@ -6,13 +6,13 @@ use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, command};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
-use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport, BrokerBalance};
+use ottla_admin::balancing::{BALANCE_ENABLE, BalancingReport, BalancingRequest, BrokerBalance};
 use ottla_tools::balancing::{self, BalancingRequests, words};
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let client = visit.client();
-    let inquiry = BalancingInquiry { moves_named: MOVES_LISTED, ..Default::default() };
-    let in_force = balancing::report(&client, &inquiry).await?;
+    let request = BalancingRequest { moves_named: MOVES_LISTED, ..Default::default() };
+    let in_force = balancing::report(&client, &request).await?;
     let is_draining = in_force.brokers.iter().any(|broker| broker.is_draining && broker.replicas > 0);
     let is_idle = !(in_force.is_continuous || in_force.is_running_once || is_draining || in_force.partitions_left > 0);
     let report = if is_idle { balancing::plan_run(&client, None, MOVES_LISTED).await? } else { in_force };

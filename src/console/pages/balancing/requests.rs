@@ -8,7 +8,7 @@ use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::card;
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
-use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_tools::balancing::{self, Leavers, words};
 
 const FACTOR_LABEL: &str = "Minimum replication factor";
@@ -52,8 +52,8 @@ pub(super) async fn cancel_run(visit: Visit) -> PageOutcome {
 
 pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
     let id = broker(&visit)?;
-    let inquiry = BalancingInquiry { drain: vec![id], moves_named: MOVES_LISTED, ..BalancingInquiry::default() };
-    let report = balancing::report(&visit.client(), &inquiry).await?;
+    let request = BalancingRequest { drain: vec![id], moves_named: MOVES_LISTED, ..BalancingRequest::default() };
+    let report = balancing::report(&visit.client(), &request).await?;
     Leavers::to_drain(&[id], &report)?;
     let effect = "All leaders and replicas move off the broker. It receives no new replicas until the drain is \
                   cancelled.";

@@ -10,7 +10,7 @@ use super::values::clock;
 use super::window::ScannedRecord;
 use crate::kit::Visit;
 use crate::kit::parts::{Tone, badge, name};
-use ottla_admin::delays::{DelayedPartition, DelaysInquiry};
+use ottla_admin::delays::{DelayedPartition, DelaysRequest};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::printable;
 use ottla_client::{ConfigResource, KafkaClient};
@@ -42,7 +42,7 @@ impl DelayTopic {
             let setting = settings.into_iter().find(|setting| setting.effective.name == DELAY_TARGET)?;
             target = Some(setting.effective.value.filter(|value| !value.trim().is_empty())?);
         }
-        let request = DelaysInquiry { topic: topic.clone() };
+        let request = DelaysRequest { topic: topic.clone() };
         let responses = client.env().timeout(TIMEOUT, client.ask_all(&request)).await.and_then(Result::ok);
         let partitions = Vec::from_iter(responses.into_iter().flat_map(|it| it.answers).flat_map(|(_, led)| led));
         let target = target.or_else(|| Some(partitions.first()?.target.clone()))?;

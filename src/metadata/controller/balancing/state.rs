@@ -11,7 +11,7 @@ use super::presence::Presences;
 use super::report::report;
 use super::requests::{BalancePolicy, Goals, run_factor};
 use super::usage::ClusterUsage;
-use ottla_admin::balancing::{BalancingInquiry, BalancingReport, MOVES_NAMED_MAX};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest, MOVES_NAMED_MAX};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
 use ottla_base::sabotage;
@@ -58,7 +58,7 @@ impl BalancerState {
         &self,
         env: &Env,
         image: impl FnOnce() -> Arc<ClusterImage>,
-        inquiry: BalancingInquiry,
+        request: BalancingRequest,
     ) -> Option<BalancingReport> {
         let _turn = self.answering.lock().await;
         let policy = self.policy.get()?();
@@ -68,12 +68,12 @@ impl BalancerState {
         let planned = env.blocking(move || {
             seen.presences.observe(&image, now);
             let mut goals = Goals::of(&image, &policy, seen.presences.gone(&image, policy.gone_after, now));
-            goals.draining.extend(inquiry.drain.iter().map(|id| BrokerId(*id)));
-            if inquiry.balance {
-                goals = Goals { balance: true, factor: inquiry.replication_factor, remembers: false, ..goals };
+            goals.draining.extend(request.drain.iter().map(|id| BrokerId(*id)));
+            if request.balance {
+                goals = Goals { balance: true, factor: request.replication_factor, remembers: false, ..goals };
             }
             let absent = seen.absent(&image, &policy, now);
-            let named = inquiry.moves_named.min(MOVES_NAMED_MAX);
+            let named = request.moves_named.min(MOVES_NAMED_MAX);
             let report = report(&image, (&goals, &policy), &seen.usage, &absent, named);
             let resting = seen.resting(&image, (&goals, &policy), now).filter(|_| !goals.is_empty());
             BalancingReport { resting, ..report }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::ComparisonPlan;
 use super::report::{ComparedSide, ComparisonReport, Discrepancy, DiscrepancyKind};
-use ottla_admin::standby::CredentialsInquiry;
+use ottla_admin::standby::CredentialsRequest;
 use ottla_base::error::ErrorCode;
 use ottla_client::{Destination, KafkaClient};
 
@@ -13,7 +13,7 @@ pub(super) async fn compare_users(clients: [&KafkaClient; 2], plan: &ComparisonP
     let mut report = ComparisonReport::default();
     let mut by_user = BTreeMap::<String, [Vec<_>; 2]>::new();
     for side in ComparedSide::BOTH {
-        match clients[side as usize].ask(Destination::Any, &CredentialsInquiry {}).await {
+        match clients[side as usize].ask(Destination::Any, &CredentialsRequest {}).await {
             Ok(credentials) => {
                 for credential in credentials.into_iter().filter(|it| plan.scope.users.has(&it.user)) {
                     by_user.entry(credential.user.clone()).or_default()[side as usize].push(credential);

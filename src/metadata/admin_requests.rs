@@ -24,7 +24,7 @@ use ottla_peer::{Address, Peer};
 const VERSION: i16 = 2;
 
 /// Asks controllers about the quorum.
-pub struct QuorumInquiry {
+pub struct QuorumRequest {
     metadata: Metadata,
     /// Where controllers listen, by the settings.
     seeds: Vec<Address>,
@@ -40,9 +40,9 @@ pub enum Unreached {
     Refused(String),
 }
 
-impl QuorumInquiry {
-    pub fn new(metadata: Metadata, seeds: Vec<Address>) -> QuorumInquiry {
-        QuorumInquiry { metadata, seeds, peers: Mutex::default() }
+impl QuorumRequest {
+    pub fn new(metadata: Metadata, seeds: Vec<Address>) -> QuorumRequest {
+        QuorumRequest { metadata, seeds, peers: Mutex::default() }
     }
 
     /// What the leader that this node knows says. That one may have lost its voters.
