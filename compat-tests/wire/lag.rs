@@ -8,7 +8,7 @@ use ottla::api::principal::Principal;
 use ottla::client::{CommittedOffset, Destination, KafkaClient};
 use ottla::error::ErrorCode;
 use ottla::ids::BrokerId;
-use ottla_admin::groups::{FindUnread, GroupFacts, GroupLag, LagTrend};
+use ottla_admin::groups::{FindUnread, GroupDetails, GroupLag, LagTrend};
 
 use crate::asks::{self, code, group_id, text};
 use crate::batch::{Batch, Record, base_offset, batches};
@@ -30,7 +30,7 @@ fn offset(partition: i32, offset: i64) -> CommittedOffset {
     CommittedOffset { partition, offset, metadata: String::new() }
 }
 
-fn facts(broker: &Broker, group: &str) -> GroupFacts {
+fn facts(broker: &Broker, group: &str) -> GroupDetails {
     broker.block_on(own_client(broker).group_facts(group)).expect("an answer").expect("the group")
 }
 
@@ -138,7 +138,7 @@ fn a_group_that_reads_a_backlog_catches_up() {
 fn a_share_group_lags_from_its_start_offset() {
     let mut lab = Lab::with(Broker::start());
     let (topic, group) = served_share_group(&mut lab);
-    let GroupFacts { overview, partitions, rebalances, .. } = facts(&lab.broker, &group);
+    let GroupDetails { overview, partitions, rebalances, .. } = facts(&lab.broker, &group);
     assert_eq!((&*overview.group_type, overview.topics), ("share", vec![topic.name]));
     let first = &partitions[0];
     assert_eq!((first.committed, first.end, first.lag.offsets), (2, Some(3), Some(1)));
@@ -193,7 +193,7 @@ fn a_rebalance_has_the_words_of_the_client_that_left() {
     let leaving = MemberIdentity::default().with_member_id(text(&member.id)).with_reason(Some(text(words)));
     member.client.call(5, &LeaveGroupRequest::default().with_group_id(group_id("g")).with_members(vec![leaving]));
 
-    let GroupFacts { overview, rebalances, counted_since_ms, .. } = facts(&broker, "g");
+    let GroupDetails { overview, rebalances, counted_since_ms, .. } = facts(&broker, "g");
     let [left, joined] = &rebalances[..] else { panic!("{rebalances:?}") };
     assert_eq!((&*joined.cause, joined.is_fault, overview.recent_rebalances), ("joined", false, 2));
     assert_eq!((&*left.cause, left.is_inferred, left.reason.as_deref()), ("max_poll_interval", false, Some(words)));

@@ -42,7 +42,7 @@ pub struct InspectGroup {
 
 impl Inquiry for InspectGroup {
     const NAME: &'static str = "group";
-    type Answer = Option<GroupFacts>;
+    type Answer = Option<GroupDetails>;
 }
 
 /// Requests the lag of a group over the last hour from its coordinator.
@@ -133,7 +133,7 @@ impl LagTrend {
 
 /// One group in full.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct GroupFacts {
+pub struct GroupDetails {
     pub overview: GroupOverview,
     /// The partitions that it has offsets of, by topic and index; at most 20,000.
     pub partitions: Vec<GroupPartitionLag>,

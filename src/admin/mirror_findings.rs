@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use crate::mirrors::{MirrorFacts, MirroredPartitionFacts, MirroredTopicFacts};
+use crate::mirrors::{MirrorDetails, MirroredPartitionStatus, MirroredTopicStatus};
 use ottla_base::ids::{Offset, PartitionIndex};
 
 /// The gravest first.
@@ -28,7 +28,7 @@ pub struct MirrorFinding<'a> {
     pub text: String,
 }
 
-impl MirrorFacts {
+impl MirrorDetails {
     /// At most one for each partition, the gravest first.
     pub fn findings(&self) -> Vec<MirrorFinding<'_>> {
         let of_topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().filter_map(|it| topic.finding(it)));
@@ -38,9 +38,9 @@ impl MirrorFacts {
     }
 }
 
-impl MirroredTopicFacts {
+impl MirroredTopicStatus {
     /// The gravest trouble of one of its partitions.
-    pub fn finding(&self, of: &MirroredPartitionFacts) -> Option<MirrorFinding<'_>> {
+    pub fn finding(&self, of: &MirroredPartitionStatus) -> Option<MirrorFinding<'_>> {
         let (trouble, text) = match (of.late_offsets(), &of.failure) {
             (Some(_), _) if of.stop_offset < Some(0) && self.is_forced => {
                 let end = of.late_end.unwrap_or_default();
@@ -73,7 +73,7 @@ impl MirroredTopicFacts {
     }
 }
 
-impl MirroredPartitionFacts {
+impl MirroredPartitionStatus {
     /// The offsets that the source has beyond the stop.
     pub fn late_offsets(&self) -> Option<Range<Offset>> {
         Some(self.stop_offset.unwrap_or(0).max(0)..self.late_end?)
@@ -101,8 +101,8 @@ mod tests {
     #[test]
     fn records_beyond_a_stop_are_late_unless_it_was_forced() {
         let found = |is_forced, stop, end| {
-            let topic = MirroredTopicFacts { name: "t".into(), is_forced, ..Default::default() };
-            let partition = MirroredPartitionFacts { stop_offset: Some(stop), late_end: end, ..Default::default() };
+            let topic = MirroredTopicStatus { name: "t".into(), is_forced, ..Default::default() };
+            let partition = MirroredPartitionStatus { stop_offset: Some(stop), late_end: end, ..Default::default() };
             topic.finding(&partition).map(|finding| format!("{:?} {finding}", finding.trouble)).unwrap_or_default()
         };
         assert_eq!(found(false, 7, None), "");

@@ -103,24 +103,24 @@ impl Inquiry for MembershipRequest {
 pub struct MirrorsReport {
     /// Of two reports, the one with the higher offset has the newer states.
     pub metadata_offset: Offset,
-    pub mirrors: Vec<MirrorFacts>,
+    pub mirrors: Vec<MirrorDetails>,
 }
 
 /// One mirror.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MirrorFacts {
+pub struct MirrorDetails {
     pub name: String,
     pub bootstrap_servers: String,
     pub source_cluster_id: String,
     /// What was started. A stop of all topics ends it.
     pub started: Vec<TopicPatterns>,
     /// By name.
-    pub topics: Vec<MirroredTopicFacts>,
+    pub topics: Vec<MirroredTopicStatus>,
     /// What this broker has copied since its start.
     pub copied_bytes: u64,
     /// Only from the broker that copies everything but the records.
-    pub sync: Option<MirrorSyncFacts>,
+    pub sync: Option<MirrorSyncStatus>,
 }
 
 /// The state of a topic or of a partition.
@@ -138,7 +138,7 @@ pub enum MirrorState {
 /// One topic that is mirrored, or was.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MirroredTopicFacts {
+pub struct MirroredTopicStatus {
     pub name: String,
     /// Never `Failed`: only partitions fail.
     pub state: MirrorState,
@@ -147,7 +147,7 @@ pub struct MirroredTopicFacts {
     /// `None` unless it is in a failback, and does not copy yet.
     pub failback: Option<FailbackPhase>,
     /// All of them, by index.
-    pub partitions: Vec<MirroredPartitionFacts>,
+    pub partitions: Vec<MirroredPartitionStatus>,
 }
 
 /// How far the failback of a topic is.
@@ -167,7 +167,7 @@ pub enum FailbackPhase {
 /// One partition.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MirroredPartitionFacts {
+pub struct MirroredPartitionStatus {
     pub partition: PartitionIndex,
     pub state: MirrorState,
     /// Why it has failed and what helps, in sentences.
@@ -235,7 +235,7 @@ impl RetentionForecast {
 /// The copying of topics, settings, ACLs, quotas and group offsets.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MirrorSyncFacts {
+pub struct MirrorSyncStatus {
     /// How long ago the source last answered; `None` if not since this broker took over.
     pub answered_ms: Option<u64>,
     /// The groups whose offsets are copied.

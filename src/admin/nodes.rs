@@ -51,12 +51,12 @@ pub struct LastBackup {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    pub own: NodeFacts,
+    pub own: NodeDiagnostics,
     /// Oldest first.
     pub history: Vec<HistoryPoint>,
     pub cluster: ClusterSurvey,
     /// `None` while the node hears of no leader that most voters answer.
-    pub quorum: Option<QuorumFacts>,
+    pub quorum: Option<QuorumDiagnostics>,
     /// Those of the last quorum that the node has heard of.
     pub voters: Vec<i32>,
 }
@@ -64,7 +64,7 @@ pub struct NodeReport {
 /// What only a node itself knows.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NodeFacts {
+pub struct NodeDiagnostics {
     pub version: String,
     pub is_controller: bool,
     pub uptime_ms: i64,
@@ -78,7 +78,7 @@ pub struct NodeFacts {
     pub connections: u64,
     /// Resident; `None` where the system does not tell.
     pub memory_bytes: Option<u64>,
-    pub disks: Vec<DiskFacts>,
+    pub disks: Vec<DiskStatus>,
 }
 
 /// A condition of health that holds.
@@ -96,7 +96,7 @@ pub struct NodeCondition {
 /// One data directory.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct DiskFacts {
+pub struct DiskStatus {
     pub path: String,
     pub is_offline: bool,
     /// It refuses records for want of space.
@@ -180,18 +180,18 @@ pub struct TroubledPartition {
 /// The quorum as its leader describes it.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct QuorumFacts {
+pub struct QuorumDiagnostics {
     pub leader: i32,
     pub epoch: i32,
     pub high_watermark: Offset,
     /// The voters, then the observers.
-    pub members: Vec<QuorumMemberFacts>,
+    pub members: Vec<QuorumMemberStatus>,
 }
 
 /// A voter or an observer.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct QuorumMemberFacts {
+pub struct QuorumMemberStatus {
     pub node: i32,
     pub is_voter: bool,
     /// Where a voter listens, if the quorum knows.

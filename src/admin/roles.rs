@@ -16,7 +16,7 @@ pub struct RolesRequest {
 }
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct RoleFacts {
+pub struct RoleDetails {
     /// Roles and their members that an older release has stored, and that do not count.
     pub dormant: Vec<(String, String)>,
     /// How many of those there are, whether they are named or not.
@@ -33,5 +33,5 @@ pub struct RoleFacts {
 
 impl Inquiry for RolesRequest {
     const NAME: &'static str = "roles";
-    type Answer = RoleFacts;
+    type Answer = RoleDetails;
 }

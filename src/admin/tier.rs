@@ -25,17 +25,17 @@ impl Inquiry for TierRequest {
 #[serde(default)]
 pub struct TierReport {
     /// `None` without a tier.
-    pub bucket: Option<BucketFacts>,
+    pub bucket: Option<BucketStatus>,
     /// By the name of the topic.
-    pub topics: Vec<(String, TopicTierFacts)>,
+    pub topics: Vec<(String, TopicTierStatus)>,
     /// Those of the topic that was asked for, if it uses the tier.
-    pub partitions: Vec<PartitionTierFacts>,
+    pub partitions: Vec<PartitionTierStatus>,
 }
 
 /// What the whole cluster has in the bucket.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BucketFacts {
+pub struct BucketStatus {
     /// Its address, without secrets.
     pub place: String,
     /// The objects with records, and their size.
@@ -50,7 +50,7 @@ pub struct BucketFacts {
 /// The sums of a topic's partitions, on their leaders.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TopicTierFacts {
+pub struct TopicTierStatus {
     pub mode: TierMode,
     /// New records are encrypted.
     pub is_encrypted: bool,
@@ -61,7 +61,7 @@ pub struct TopicTierFacts {
 /// One partition on its leader.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct PartitionTierFacts {
+pub struct PartitionTierStatus {
     pub partition: PartitionIndex,
     /// The first offset, in whichever tier.
     pub start: Offset,

@@ -16,8 +16,8 @@ use crate::streams_messages::StreamsGroupHeartbeatRequest;
 use crate::{broker_envelope, table};
 use ottla_admin::clients::ClientChannel;
 use ottla_admin::framing::INQUIRING_SOFTWARE;
-use ottla_broker::facts::clients::{ClientIdentity, RegisteredClient};
-use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped};
+use ottla_broker::diagnostics::clients::{ClientIdentity, RegisteredClient};
+use ottla_broker::diagnostics::remedies::{NAME_BYTES_MAX, clipped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const SOFTWARE_BYTES_MAX: usize = 64;

@@ -21,7 +21,7 @@ use crate::table::{Admitted, Api, Route, admit, admit_old};
 use crate::throttling::{RequestTime, timed};
 use crate::{admin, authentication, broker_envelope, gated_requests};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_broker::facts::refusals::NO_API;
+use ottla_broker::diagnostics::refusals::NO_API;
 use ottla_broker::quotas::Resource;
 use ottla_wire::PRIVATE_API;
 use ottla_wire::header;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::context::Services;
-use ottla_admin::tier::{BucketFacts, PartitionTierFacts, TierMode, TierSizes, TopicTierFacts};
+use ottla_admin::tier::{BucketStatus, PartitionTierStatus, TierMode, TierSizes, TopicTierStatus};
 use ottla_base::ids::{TopicId, WallMillis};
 use ottla_config::TopicSettings;
 use ottla_metadata::gate::capabilities::is_encrypted_everywhere;
@@ -19,9 +19,9 @@ use ottla_partitions::Partition;
 pub struct LedTierTopic {
     pub id: TopicId,
     pub name: String,
-    pub facts: TopicTierFacts,
+    pub facts: TopicTierStatus,
     /// None unless the topic uses the tier.
-    pub partitions: Vec<PartitionTierFacts>,
+    pub partitions: Vec<PartitionTierStatus>,
     pub runs: u64,
     /// The chunks of the logs that are not uploaded.
     pub lag_chunks: u64,
@@ -47,13 +47,13 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
 }
 
 /// What the whole cluster has in the bucket; `None` without a tier. It walks the packs.
-pub fn survey_bucket(services: &Services) -> Option<BucketFacts> {
+pub fn survey_bucket(services: &Services) -> Option<BucketStatus> {
     let tier = services.partitions.replication().tier()?;
     let image = services.metadata.image();
     let written_ms = tier.meters().written_restore_point_ms();
     let committed = image.tier.packs().filter(|(_, pack)| pack.state == PackState::Committed).count() as u64;
     let indexed: u64 = indexes_of(&image.tier).summaries().map(|(_, index)| u64::from(index.packs)).sum();
-    Some(BucketFacts {
+    Some(BucketStatus {
         place: tier.bucket().to_string(),
         objects: committed + indexed,
         bytes: image.tier.stored_bytes(),
@@ -79,7 +79,7 @@ impl LedTierTopic {
                 sizes.lag_ms = figures.due_since_ms.map_or(0, |since_ms| (now_ms - since_ms).max(0));
                 topic.runs += figures.runs as u64;
                 topic.lag_chunks += figures.lag_chunks as u64;
-                topic.partitions.push(PartitionTierFacts {
+                topic.partitions.push(PartitionTierStatus {
                     partition: partition.index(),
                     start: figures.log_start,
                     local_start: figures.local_start,

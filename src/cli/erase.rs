@@ -17,7 +17,7 @@ use ottla_base::ids::internal_topics::is_internal;
 use ottla_base::phrases::{counted, grouped};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
-use ottla_client::facts::all_jobs;
+use ottla_client::diagnostics::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
 use ottla_tools::records::{JsonKeys, KeySample, serialized_keys};
 

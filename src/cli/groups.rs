@@ -12,7 +12,7 @@ use super::output::{confirm, print_json, warn_of_silent};
 use super::{print_error, print_line};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
-use ottla_client::facts::{GroupOverviews, share_problems};
+use ottla_client::diagnostics::{GroupOverviews, share_problems};
 use ottla_tools::groups::{
     GroupFinding, GroupHealth, GroupReport, IdleGroup, ResetTarget, TopicChoice, apply_reset, delete_group,
     delete_offsets, finding, overviews_by_admin_api, plan_reset,

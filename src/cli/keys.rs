@@ -13,7 +13,7 @@ use super::print_line;
 use super::registry_access::{LOOKUP_TIMEOUT, RecordRegistryArgs};
 use ottla_base::phrases::grouped;
 use ottla_client::KafkaClient;
-use ottla_client::facts::{FrequentKey, HotKeys, percent};
+use ottla_client::diagnostics::{FrequentKey, HotKeys, percent};
 use ottla_schemas::{Framed, JsonStyle};
 use ottla_tools::records::KeyOrValue;
 

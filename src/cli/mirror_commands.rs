@@ -16,7 +16,7 @@ use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{print_error, print_line};
 use ottla_admin::mirror_findings::MirrorTrouble;
-use ottla_admin::mirrors::{MirrorAction, MirrorFacts, MirrorSource, MirrorState};
+use ottla_admin::mirrors::{MirrorAction, MirrorDetails, MirrorSource, MirrorState};
 use ottla_base::phrases::{counted, printable, time_span};
 use ottla_client::KafkaClient;
 use ottla_metadata::state_table::RecoveryPath;
@@ -222,7 +222,7 @@ impl MirrorInvocation<'_> {
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)
     }
 
-    pub(super) async fn find(&self) -> Result<MirrorFacts, String> {
+    pub(super) async fn find(&self) -> Result<MirrorDetails, String> {
         mirrors::find(mirrors::look(self.client).await?.mirrors, self.name, self.choice)
     }
 
@@ -231,7 +231,7 @@ impl MirrorInvocation<'_> {
     }
 
     /// Prints the findings of one kind, and counts them.
-    pub(super) fn tell_of(&self, mirror: &MirrorFacts, trouble: MirrorTrouble) -> usize {
+    pub(super) fn tell_of(&self, mirror: &MirrorDetails, trouble: MirrorTrouble) -> usize {
         let findings = Vec::from_iter(mirror.findings().into_iter().filter(|finding| finding.trouble == trouble));
         findings.iter().for_each(|finding| self.say(finding.to_string()));
         findings.len()
@@ -260,6 +260,6 @@ impl MirrorInvocation<'_> {
     }
 }
 
-fn unstopped(mirror: &MirrorFacts) -> impl Iterator<Item = String> {
+fn unstopped(mirror: &MirrorDetails) -> impl Iterator<Item = String> {
     mirror.topics.iter().filter(|topic| topic.state != MirrorState::Stopped).map(|topic| topic.name.clone())
 }

@@ -3,10 +3,10 @@
 use super::output::{print_json, print_table, warn_of_silent};
 use super::print_line;
 use ottla_admin::mirror_findings::MirrorTrouble;
-use ottla_admin::mirrors::{MirrorFacts, MirroredTopicFacts};
+use ottla_admin::mirrors::{MirrorDetails, MirroredTopicStatus};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
-use ottla_client::facts::{ClusterMirrors, MirrorFigures};
+use ottla_client::diagnostics::{ClusterMirrors, MirrorFigures};
 use ottla_tools::mirrors::{self, MirrorTopicChoice, words};
 
 const NO_MIRROR: &str = "No mirrors found. To create one, see `ottla cluster-mirrors --help`.";
@@ -25,7 +25,7 @@ pub(super) enum MirrorDetail {
 
 pub(super) async fn list(client: &KafkaClient, selection: MirrorSelection<'_>, json: bool) -> Result<(), String> {
     let all = look(client, selection).await?;
-    let row = |it: &MirrorFacts| {
+    let row = |it: &MirrorDetails| {
         vec![it.name.clone(), it.bootstrap_servers.clone(), it.source_cluster_id.clone(), words::states(it)]
     };
     match all.mirrors.as_slice() {
@@ -59,7 +59,7 @@ pub(super) async fn describe(
             }
         }
     }
-    let troubles = Vec::from_iter(all.mirrors.iter().flat_map(MirrorFacts::findings).map(|finding| finding.trouble));
+    let troubles = Vec::from_iter(all.mirrors.iter().flat_map(MirrorDetails::findings).map(|finding| finding.trouble));
     let alarms = [
         (
             MirrorTrouble::Late,
@@ -89,8 +89,8 @@ async fn look(client: &KafkaClient, (name, choice): MirrorSelection<'_>) -> Resu
     Ok(all)
 }
 
-fn print_mirror(mirror: &MirrorFacts, detail: MirrorDetail) {
-    let MirrorFacts { name, bootstrap_servers, source_cluster_id, .. } = mirror;
+fn print_mirror(mirror: &MirrorDetails, detail: MirrorDetail) {
+    let MirrorDetails { name, bootstrap_servers, source_cluster_id, .. } = mirror;
     let states = match detail {
         MirrorDetail::Failed if mirror.topics.is_empty() => "mirroring has not failed for any partition".into(),
         _ => words::states(mirror),
@@ -113,7 +113,7 @@ fn print_mirror(mirror: &MirrorFacts, detail: MirrorDetail) {
 }
 
 /// The row of the topic, and below it those of its partitions.
-fn rows(topic: &MirroredTopicFacts, detail: MirrorDetail) -> Vec<Vec<String>> {
+fn rows(topic: &MirroredTopicStatus, detail: MirrorDetail) -> Vec<Vec<String>> {
     let row = |partition: String, figures: MirrorFigures| {
         let state = format!("{}{}", figures.state.word(), if topic.is_forced { " (forced)" } else { "" });
         Vec::from_iter([topic.name.clone(), partition, state].into_iter().chain(words::cells(&figures)))

@@ -17,7 +17,7 @@ use super::stalls::{INTERRUPTIBLE, watching_stalls};
 use super::streaming::{CODECS, codec_named, complain, run_stream, separator, until_signal, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
-use ottla_client::facts::delay_overview;
+use ottla_client::diagnostics::delay_overview;
 use ottla_client::{ConfigResource, KafkaClient};
 use ottla_config::queues::DELAY_TARGET;
 use ottla_records::Header;

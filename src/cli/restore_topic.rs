@@ -16,7 +16,7 @@ use super::{print_error, print_line, refuse};
 use ottla_admin::jobs::JobPageRequest;
 use ottla_base::ids::delay_group;
 use ottla_client::KafkaClient;
-use ottla_client::facts::all_jobs;
+use ottla_client::diagnostics::all_jobs;
 use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 use ottla_offline::{TopicBackup, apply_job};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};

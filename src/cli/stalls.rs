@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::streaming::warn;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::time_span;
-use ottla_client::facts::ProblemSubject;
+use ottla_client::diagnostics::ProblemSubject;
 use ottla_client::{ClientError, KafkaClient, RetryPolicy, is_retriable, take_retriable_error};
 use ottla_tools::records::StopRequest;
 

@@ -11,10 +11,10 @@ use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
 use super::print_line;
 use super::tier_view::print_tier;
-use ottla_admin::nodes::{LastBackup, LastBackupRequest, QuorumFacts};
+use ottla_admin::nodes::{LastBackup, LastBackupRequest, QuorumDiagnostics};
 use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
-use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
+use ottla_client::diagnostics::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
 use ottla_tools::balancing::BalancingRequests;
 use ottla_tools::upgrade;
 
@@ -244,7 +244,7 @@ fn print_disks(nodes: &[NodeOverview]) {
     }
 }
 
-fn print_quorum(quorum: &QuorumFacts) {
+fn print_quorum(quorum: &QuorumDiagnostics) {
     let rows = quorum.members.iter().map(|member| {
         let role = match member.is_voter {
             true if member.node == quorum.leader => "leader",

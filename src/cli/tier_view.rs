@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 
 use super::output::print_table;
 use super::print_line;
-use ottla_admin::tier::{BucketFacts, TierMode, TierSizes};
+use ottla_admin::tier::{BucketStatus, TierMode, TierSizes};
 use ottla_base::ids::internal_topics;
 use ottla_base::phrases::{byte_size, counted, printable, time_span};
-use ottla_client::facts::TierOverview;
+use ottla_client::diagnostics::TierOverview;
 
 /// So many topics are listed, the largest first.
 const TOPICS_MAX: usize = 20;
@@ -37,7 +37,7 @@ pub(super) fn print_tier(tier: &TierOverview, topic: Option<&str>) {
     }
 }
 
-fn print_bucket(bucket: &BucketFacts) {
+fn print_bucket(bucket: &BucketStatus) {
     let place = printable(&bucket.place);
     let objects = counted(bucket.objects, "object");
     let bytes = byte_size(bucket.bytes);

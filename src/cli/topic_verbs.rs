@@ -14,7 +14,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_base::phrases::{byte_size, printable, time_span};
 use ottla_base::timestamps::timestamp_text;
-use ottla_client::facts::{DelayOverview, delay_overview};
+use ottla_client::diagnostics::{DelayOverview, delay_overview};
 use ottla_client::{ClientError, KafkaClient, PartitionName, TopicDescription, Visible};
 
 #[derive(Subcommand)]

@@ -9,7 +9,7 @@ use super::output::{confirm, print_json, print_table, warn_of_silent};
 use super::{print_error, print_line};
 use ottla_base::ids::ProducerId;
 use ottla_base::phrases::{counted, grouped, printable, time_span};
-use ottla_client::facts::{OpenTransactions, UnendedTransaction};
+use ottla_client::diagnostics::{OpenTransactions, UnendedTransaction};
 use ottla_client::{ClientError, KafkaClient};
 
 /// List open transactions and the groups they block, or abort a hanging transaction.

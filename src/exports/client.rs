@@ -15,7 +15,7 @@ pub use ottla_client::{
 };
 
 pub mod facts {
-    pub use ottla_client::facts::{
+    pub use ottla_client::diagnostics::{
         ClusterGrade, ClusterMirrors, ClusterProblem, ClusterRefusals, ClusterStatus, ConnectedClients, FrequentKey,
         GroupOverviews, HotKeys, MirrorFigures, NodeOverview, NodeStanding, OpenTransactions, PartitionLoad,
         PartitionLoads, PartitionSkew, ProblemSubject, StartedJob as GivenOrder, StatusSource, TierOverview, TopicLoad,

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use crate::link::{MirrorParts, MirrorStatus, SyncStatus};
 use crate::settings::BOOTSTRAP_SERVERS;
 use ottla_admin::mirrors::{
-    MirrorFacts, MirrorProgress, MirrorState, MirrorSyncFacts, MirroredPartitionFacts, MirroredTopicFacts,
+    MirrorDetails, MirrorProgress, MirrorState, MirrorSyncStatus, MirroredPartitionStatus, MirroredTopicStatus,
     RetentionForecast,
 };
 use ottla_base::ids::{PartitionIndex, TopicIdPartition};
@@ -20,14 +20,14 @@ pub fn mirror(
     image: &ClusterImage,
     (name, definition): (&str, MirrorDefinition),
     status: &MirrorStatus,
-) -> MirrorFacts {
+) -> MirrorDetails {
     let config = parts.config.load_full();
     let topic = |(topic, note): (&Topic, MirroredTopic)| {
         // The source may have got partitions since the stop.
         let with_late = note.late.last_key_value().map_or(0, |(index, _)| *index as usize + 1);
         let count = if note.is_closed() { topic.partitions.len() } else { note.stops.len().max(with_late) };
         let settings = note.is_closed().then(|| config.topic(&image.settings.of(ResourceKind::Topic, &topic.name)));
-        let partition = |index: PartitionIndex| MirroredPartitionFacts {
+        let partition = |index: PartitionIndex| MirroredPartitionStatus {
             partition: index,
             state: note.failure(index).map_or(note.state, |_| MirrorState::Failed),
             failure: note.failure(index).map(|failure| failure.why.clone()),
@@ -44,16 +44,16 @@ pub fn mirror(
         let partitions = (0..count as PartitionIndex).map(partition).collect();
         let name = topic.name.to_string();
         let failback = Failback::running(image, topic).map(|it| it.phase);
-        MirroredTopicFacts { name, state: note.state, is_forced: note.is_forced, failback, partitions }
+        MirroredTopicStatus { name, state: note.state, is_forced: note.is_forced, failback, partitions }
     };
-    let sync = |sync: SyncStatus| MirrorSyncFacts {
+    let sync = |sync: SyncStatus| MirrorSyncStatus {
         answered_ms: sync.answered.map(|at| (parts.env.now() - at).as_millis() as u64),
         groups: sync.groups,
         notices: sync.notices.into_values().flatten().take(NOTICES_MAX).collect(),
         stop_waits_for: sync.stop_waits_for,
     };
     let synced = status.sync.lock().clone();
-    MirrorFacts {
+    MirrorDetails {
         name: name.to_owned(),
         bootstrap_servers: definition.source.settings.get(BOOTSTRAP_SERVERS).cloned().unwrap_or_default(),
         source_cluster_id: definition.cluster_id,

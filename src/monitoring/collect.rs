@@ -19,7 +19,7 @@ use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
 use ottla_base::system;
 use ottla_base::version;
-use ottla_broker::facts::groups::topic_lags;
+use ottla_broker::diagnostics::groups::topic_lags;
 use ottla_broker::quotas::Resource;
 use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::series::set;
 use ottla_base::ids::{Offset, PartitionIndex, TopicName};
-use ottla_broker::facts::groups::GroupTopicLag;
+use ottla_broker::diagnostics::groups::GroupTopicLag;
 use ottla_coordinator::group::GroupId;
 use ottla_metrics as table;
 

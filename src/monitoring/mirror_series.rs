@@ -4,7 +4,7 @@
 //! that a sum over all nodes is the truth. A figure that is not known has no series.
 
 use super::series::set;
-use ottla_admin::mirrors::{MirrorFacts, MirrorState, MirrorSyncFacts};
+use ottla_admin::mirrors::{MirrorDetails, MirrorState, MirrorSyncStatus};
 use ottla_api::Services;
 use ottla_metrics as table;
 
@@ -18,7 +18,7 @@ pub fn collect(services: &Services) {
     }
 }
 
-fn led_partitions(mirror: &MirrorFacts) {
+fn led_partitions(mirror: &MirrorDetails) {
     for topic in &mirror.topics {
         for (index, progress) in topic.partitions.iter().filter_map(|it| Some((it.partition, it.progress.as_ref()?))) {
             let labels: &[&str] = &[&mirror.name, &topic.name, &index.to_string()];
@@ -28,7 +28,7 @@ fn led_partitions(mirror: &MirrorFacts) {
     }
 }
 
-fn whole(mirror: &MirrorFacts, sync: &MirrorSyncFacts) {
+fn whole(mirror: &MirrorDetails, sync: &MirrorSyncStatus) {
     use MirrorState::{Failed, Mirroring, Paused, Stopped, Stopping};
     let name = mirror.name.as_str();
     for state in [Mirroring, Paused, Stopping, Stopped, Failed] {

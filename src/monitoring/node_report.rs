@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::collect::Collector;
 use crate::history::NodeCounters;
-use ottla_admin::nodes::{DiskFacts, HISTORY_STEP_MS, NodeCondition, NodeFacts, NodeReport, NodeStatusRequest};
+use ottla_admin::nodes::{DiskStatus, HISTORY_STEP_MS, NodeCondition, NodeDiagnostics, NodeReport, NodeStatusRequest};
 use ottla_api::table::APIS;
 use ottla_base::system;
 
@@ -56,13 +56,13 @@ impl Collector {
             own: self.facts(disks),
             history,
             cluster: self.health.cluster_survey(),
-            quorum: self.health.quorum_facts(),
+            quorum: self.health.quorum_diagnostics(),
             voters: self.health.voters(),
         });
         report.await
     }
 
-    fn facts(&self, disks: Vec<DiskFacts>) -> NodeFacts {
+    fn facts(&self, disks: Vec<DiskStatus>) -> NodeDiagnostics {
         let conditions = self.health.findings().into_iter().map(|finding| NodeCondition {
             name: finding.condition.name.into(),
             text: finding.condition.text.into(),
@@ -71,7 +71,7 @@ impl Collector {
             is_critical: finding.condition.alert.2 == "critical",
         });
         let restart = self.health.last_verdict_on_stop();
-        NodeFacts {
+        NodeDiagnostics {
             version: env!("CARGO_PKG_VERSION").into(),
             is_controller: self.services.config.load().has_role("controller"),
             uptime_ms: self.uptime().as_millis() as i64,
@@ -85,12 +85,12 @@ impl Collector {
         }
     }
 
-    async fn disks(&self) -> Vec<DiskFacts> {
+    async fn disks(&self) -> Vec<DiskStatus> {
         let partitions = &self.services.partitions;
         let described = partitions.describe_log_dirs(&self.services.env).await;
         let full = partitions.log_dirs().full();
         let full: Vec<_> = full.into_iter().filter_map(|path| std::path::absolute(path).ok()).collect();
-        let disks = described.into_iter().map(|directory| DiskFacts {
+        let disks = described.into_iter().map(|directory| DiskStatus {
             path: directory.path.display().to_string(),
             is_offline: !directory.online,
             is_full: full.contains(&directory.path),

@@ -58,7 +58,7 @@ use ottla_api::dispatch;
 use ottla_base::env::client_socket::ClientListener;
 use ottla_base::env::{Env, spawn_vital};
 use ottla_broker::audit_limit::AuditLimit;
-use ottla_broker::facts::refusals::Refusals;
+use ottla_broker::diagnostics::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
 use ottla_config::{Config, ListenerSetting, ProxyNetworks};
 use ottla_security::listeners::ListenerSecurity;

@@ -19,7 +19,7 @@ use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_broker::audit_limit::AuditLimit;
-use ottla_broker::facts::refusals::Refusals;
+use ottla_broker::diagnostics::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
 use ottla_config::{ProxyNetworks, SecurityProtocol};
 use ottla_security::listeners::ListenerSecurity;

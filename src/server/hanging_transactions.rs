@@ -12,7 +12,7 @@ use ottla_api::{Services, in_process_client};
 use ottla_base::env::spawn_vital;
 use ottla_base::ids::TopicName;
 use ottla_broker::principal::Principal;
-use ottla_client::facts::{TransactionStanding, abort_write, judge_transactions};
+use ottla_client::diagnostics::{TransactionStanding, abort_write, judge_transactions};
 use ottla_client::{ClientError, KafkaClient};
 use ottla_metadata::{MirroredTopic, is_restored_producer};
 use ottla_monitoring::{Collector, report_hanging_transactions};

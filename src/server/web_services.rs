@@ -10,7 +10,7 @@ use super::console_port::ConsolePort;
 use ottla_api::{Services, in_process_client};
 use ottla_base::env::spawn_vital;
 use ottla_broker::deadlines::millis;
-use ottla_broker::facts::groups::keep_lag_history;
+use ottla_broker::diagnostics::groups::keep_lag_history;
 use ottla_broker::principal::Principal;
 use ottla_config::{HttpAddress, PublicUrl, later_settings};
 use ottla_metrics as table;

@@ -14,7 +14,7 @@ use ottla_admin::connect::{
     ChangeConnector, ConnectorAction, ConnectorChange, ConnectorDetails, ConnectorList, ConnectorStatus,
     ConnectorTopic, DescribeConnector, ListConnectClusters, ListConnectors, WORKER_ERROR,
 };
-use ottla_admin::groups::GroupFacts;
+use ottla_admin::groups::GroupDetails;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
@@ -167,7 +167,7 @@ impl ConnectorFailure<'_> {
     }
 }
 
-fn add_lag(details: &mut ConnectorDetails, group: &GroupFacts) {
+fn add_lag(details: &mut ConnectorDetails, group: &GroupDetails) {
     details.status.lag = group.overview.lag.offsets;
     let mut lags: BTreeMap<String, Option<i64>> = BTreeMap::new();
     for partition in &group.partitions {

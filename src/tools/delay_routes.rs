@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::access::becomes_visible;
 use ottla_admin::delays::{DelaySourcesRequest, sources_among};
 use ottla_base::error::ErrorCode;
-use ottla_client::facts::delay_overview;
+use ottla_client::diagnostics::delay_overview;
 use ottla_client::{ClientError, ConfigChange, ConfigResource, Destination, KafkaClient, Refusal, text};
 use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 use ottla_security::acl::Operation;

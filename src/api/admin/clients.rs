@@ -9,8 +9,8 @@ use crate::table;
 use ottla_admin::clients::{ClientTopicUse, ClientsRequest, ConnectedClient, NodeClients};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{TopicId, TopicName};
-use ottla_broker::facts::clients::{ClientActivity, ClientIdentity};
-use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped};
+use ottla_broker::diagnostics::clients::{ClientActivity, ClientIdentity};
+use ottla_broker::diagnostics::remedies::{NAME_BYTES_MAX, clipped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<NodeClients, ApiError> {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use crate::context::Context;
 use ottla_admin::group_pages::{GroupPage, GroupPageRequest};
 use ottla_admin::groups::{
-    CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, LagHistoryRequest, ListGroupOverviews, UnreadRecords,
+    CoordinatedGroups, FindUnread, GroupDetails, InspectGroup, LagHistoryRequest, ListGroupOverviews, UnreadRecords,
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
-use ottla_broker::facts::groups::{keep_lag_history, lag_history};
+use ottla_broker::diagnostics::groups::{keep_lag_history, lag_history};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// For clients that predate pages.
@@ -33,7 +33,7 @@ pub(super) async fn page(ctx: &Context, question: GroupPageRequest) -> Result<Gr
     Ok(ctx.services.group_lags.page(&question, &groups, &topics).await)
 }
 
-pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Option<GroupFacts>, ApiError> {
+pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Option<GroupDetails>, ApiError> {
     let access = ctx.access();
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
     ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;

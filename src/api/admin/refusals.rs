@@ -4,7 +4,7 @@ use crate::context::Context;
 use ottla_admin::refusals::{NodeRefusals, RefusalsRequest, RefusedRequest};
 use ottla_base::error::ApiError;
 use ottla_broker::authorizer::{Question, Requester};
-use ottla_broker::facts::refusals::KeptRefusal;
+use ottla_broker::diagnostics::refusals::KeptRefusal;
 use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, _: RefusalsRequest) -> Result<NodeRefusals, ApiError> {

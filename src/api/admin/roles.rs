@@ -2,21 +2,21 @@
 
 use crate::acl_views::NO_AUTHORIZER;
 use crate::context::Context;
-use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleFacts, RolesRequest};
+use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleDetails, RolesRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// Answers from the image, to a client that may list the ACLs.
-pub(super) async fn answer(ctx: &Context, request: RolesRequest) -> Result<RoleFacts, ApiError> {
+pub(super) async fn answer(ctx: &Context, request: RolesRequest) -> Result<RoleDetails, ApiError> {
     let security = &ctx.services.logins.settings;
     let settings =
         security.authorizer.as_ref().ok_or_else(|| ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER))?;
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
-    let mut facts = RoleFacts {
+    let mut facts = RoleDetails {
         allows_without_acl: settings.allows_without_acl,
         reads_groups: security.reads_groups(),
         is_super_user: request.principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal)),
-        ..RoleFacts::default()
+        ..RoleDetails::default()
     };
     let image = ctx.services.metadata.image();
     let mut dormant_bytes = 0;

@@ -4,8 +4,8 @@ use crate::context::Services;
 use ottla_base::error::ErrorCode;
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::authorizer::{Question, Requester};
-use ottla_broker::facts::refusals::{RefusalGrounds, RefusalKey};
-use ottla_broker::facts::remedies::AclDenial;
+use ottla_broker::diagnostics::refusals::{RefusalGrounds, RefusalKey};
+use ottla_broker::diagnostics::remedies::AclDenial;
 use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
 /// A client that is denied something.

@@ -1,4 +1,4 @@
-//! Keeps the refusals of requests, each with a sentence that says why ([`ottla_broker::facts::refusals`]).
+//! Keeps the refusals of requests, each with a sentence that says why ([`ottla_broker::diagnostics::refusals`]).
 //!
 //! Errors that clients meet and overcome in their normal work, such as a leader that has moved, are no refusals.
 //!
@@ -21,8 +21,8 @@ use crate::table::{self, Api};
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{grouped, time_span};
-use ottla_broker::facts::refusals::{NO_API, RefusalGrounds, RefusalKey, Refusals};
-use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped, flag};
+use ottla_broker::diagnostics::refusals::{NO_API, RefusalGrounds, RefusalKey, Refusals};
+use ottla_broker::diagnostics::remedies::{NAME_BYTES_MAX, clipped, flag};
 use ottla_broker::quotas::Resource;
 use ottla_security::acl::ResourceType;
 use ottla_security::listeners::EnabledMechanism;

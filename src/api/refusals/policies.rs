@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Request;
 use crate::context::Context;
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_broker::facts::refusals::RefusalGrounds;
+use ottla_broker::diagnostics::refusals::RefusalGrounds;
 use ottla_metadata::active_policies;
 use ottla_security::acl::ResourceType;
 

@@ -6,7 +6,7 @@ use kafka_protocol::protocol::Request;
 use crate::context::Services;
 use crate::table::{Api, OLD_VERSIONS};
 use ottla_admin::refusals::RefusalRemedy;
-use ottla_broker::facts::refusals::RefusalGrounds;
+use ottla_broker::diagnostics::refusals::RefusalGrounds;
 
 /// The reason for a version of which [`is_for_zookeeper`] holds.
 pub(super) const FOR_ZOOKEEPER: &str = "Version 0 of this request is not supported, because it stores offsets in \

@@ -19,7 +19,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::hosted::{DeadLetterCounts, HostedSharePartition};
-use crate::facts::remedies::clipped;
+use crate::diagnostics::remedies::clipped;
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
 use ottla_admin::delays::{DeadLetterCause, DeadLetterFailure, RecordRange, ShareRetries};

@@ -12,7 +12,7 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::routes::Destination;
 use crate::text::text;
-use ottla_admin::nodes::{QuorumFacts, QuorumMemberFacts};
+use ottla_admin::nodes::{QuorumDiagnostics, QuorumMemberStatus};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 
@@ -22,7 +22,7 @@ const MEMBER_SILENCE_MS: i64 = 5000;
 /// What DescribeQuorum tells.
 #[derive(Clone, Default, Debug)]
 pub struct QuorumDescription {
-    pub facts: QuorumFacts,
+    pub facts: QuorumDiagnostics,
     /// The directory ids of the voters, by node. The voters of a static quorum have none.
     pub directories: BTreeMap<i32, KafkaUuid>,
 }
@@ -48,7 +48,7 @@ impl KafkaClient {
             let heard_ms = (fetched_ms >= 0).then(|| now_ms.saturating_sub(fetched_ms).max(0));
             let behind = (end >= 0).then(|| quorum.high_watermark.saturating_sub(end).max(0));
             let answers = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_SILENCE_MS);
-            QuorumMemberFacts { node: replica.replica_id.0, is_voter, address: None, answers, heard_ms, behind }
+            QuorumMemberStatus { node: replica.replica_id.0, is_voter, address: None, answers, heard_ms, behind }
         };
         let voters = quorum.current_voters.iter().map(|voter| member(voter, true));
         let members = voters.chain(quorum.observers.iter().map(|observer| member(observer, false))).collect();
@@ -57,7 +57,7 @@ impl KafkaClient {
         let high_watermark = quorum.high_watermark;
         let identified = quorum.current_voters.iter().filter(|voter| !voter.replica_directory_id.is_nil());
         let directories = identified.map(|voter| (voter.replica_id.0, voter.replica_directory_id.into())).collect();
-        Ok(QuorumDescription { facts: QuorumFacts { leader, epoch, high_watermark, members }, directories })
+        Ok(QuorumDescription { facts: QuorumDiagnostics { leader, epoch, high_watermark, members }, directories })
     }
 
     /// Takes a voter out of a dynamic quorum. Needs Alter on the cluster.

@@ -10,7 +10,7 @@ use crate::kit::parts::{
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
 use ottla_admin::clients::{ClientChannel, ClientTopicUse, ClientsRequest, ConnectedClient};
 use ottla_base::phrases::{byte_size, counted, grouped, time_span};
-use ottla_client::facts::ConnectedClients;
+use ottla_client::diagnostics::ConnectedClients;
 
 /// Topics of each connection that the list asks for, and those that one of its cells shows.
 const TOPICS_LISTED: usize = 20;

@@ -18,7 +18,7 @@ use ottla_admin::delays::ShareProblem;
 use ottla_admin::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageRequest, GroupSort};
 use ottla_admin::groups::GroupOverview;
 use ottla_base::phrases::{counted, grouped, shell_word, time_span};
-use ottla_client::facts::{GroupOverviews, group_rows, share_problems};
+use ottla_client::diagnostics::{GroupOverviews, group_rows, share_problems};
 use ottla_tools::groups::{topic_list, type_name};
 use ottla_web::ClusterList;
 

@@ -6,7 +6,7 @@ use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, banner, card, name};
 use crate::kit::{PageFailure, Visit};
 use ottla_base::phrases::{counted, grouped};
-use ottla_client::facts::{HotKeys, percent};
+use ottla_client::diagnostics::{HotKeys, percent};
 use ottla_security::acl::{Operation, ResourceType};
 
 const TITLE: &str = "Hot keys and partition skew";

@@ -6,9 +6,9 @@ use super::PageRoutes;
 use crate::kit::parts::{Tone, badge, banner, command, empty, name, none, silent_nodes};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
 use ottla_admin::mirror_findings::MirrorTrouble;
-use ottla_admin::mirrors::{MirrorFacts, MirrorState, MirroredTopicFacts};
+use ottla_admin::mirrors::{MirrorDetails, MirrorState, MirroredTopicStatus};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::facts::MirrorFigures;
+use ottla_client::diagnostics::MirrorFigures;
 use ottla_tools::mirrors::words;
 
 /// A banner names so many partitions, and counts more.
@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 3;
 /// A topic, or one of its partitions.
 struct MirrorRow<'a> {
     mirror: &'a str,
-    topic: &'a MirroredTopicFacts,
+    topic: &'a MirroredTopicStatus,
     /// The index of a partition; for a topic, how many it has.
     number: usize,
     figures: MirrorFigures,
@@ -79,7 +79,7 @@ async fn partitions(visit: Visit) -> PageOutcome {
         .show()
 }
 
-fn alarms(mirror: &MirrorFacts) -> Markup {
+fn alarms(mirror: &MirrorDetails) -> Markup {
     let kinds = [
         (MirrorTrouble::Late, Tone::Bad, "records were written to the source after cutover"),
         (MirrorTrouble::Failed, Tone::Bad, "mirroring failed"),
@@ -104,7 +104,7 @@ fn alarms(mirror: &MirrorFacts) -> Markup {
     }
 }
 
-fn topics(visit: &Visit, mirrors: &[MirrorFacts]) -> Markup {
+fn topics(visit: &Visit, mirrors: &[MirrorDetails]) -> Markup {
     let rows = Vec::from_iter(mirrors.iter().flat_map(|mirror| {
         mirror.topics.iter().filter_map(|topic| {
             let figures = MirrorFigures::of_topics([topic])?;
@@ -143,7 +143,7 @@ fn with_figures<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, 
     })
 }
 
-fn notices(visit: &Visit, mirrors: &[MirrorFacts]) -> Markup {
+fn notices(visit: &Visit, mirrors: &[MirrorDetails]) -> Markup {
     let mut rows = Vec::from_iter(
         mirrors
             .iter()

@@ -9,7 +9,9 @@ use crate::kit::parts::{Tone, banner, command, name, none, stat};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
 use ottla_admin::nodes::{HISTORY_STEP_MS, HistoryPoint};
 use ottla_base::phrases::{byte_size, counted, grouped, shell_word};
-use ottla_client::facts::{ClusterGrade, ClusterProblem, ClusterStatus, NodeStanding, ProblemSubject, StatusSource};
+use ottla_client::diagnostics::{
+    ClusterGrade, ClusterProblem, ClusterStatus, NodeStanding, ProblemSubject, StatusSource,
+};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::upgrade;
 

@@ -10,7 +10,7 @@ use crate::kit::{PageFailure, Visit};
 use ottla_admin::group_pages::{GroupPageRequest, GroupSort};
 use ottla_admin::groups::{GroupOverview, LagTrend};
 use ottla_base::phrases::{counted, time_span};
-use ottla_client::facts::{group_rows, share_problems};
+use ottla_client::diagnostics::{group_rows, share_problems};
 use ottla_web::ClusterList;
 
 /// Of stalled groups, and of share groups.

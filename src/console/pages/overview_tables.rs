@@ -5,10 +5,10 @@ use maud::{Markup, html};
 use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, name, none};
 use crate::kit::{Listing, Visit};
-use ottla_admin::nodes::{DiskFacts, QuorumFacts, QuorumMemberFacts};
+use ottla_admin::nodes::{DiskStatus, QuorumDiagnostics, QuorumMemberStatus};
 use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::phrases::{byte_size, grouped, time_span};
-use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, NodeStanding, disk_state};
+use ottla_client::diagnostics::{ClusterGrade, ClusterStatus, NodeOverview, NodeStanding, disk_state};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) fn all(visit: &Visit, status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) -> Markup {
@@ -94,7 +94,7 @@ fn restart(node: &NodeOverview) -> Markup {
     }
 }
 
-fn disks(visit: &Visit, disks: &[(i32, &DiskFacts)]) -> Markup {
+fn disks(visit: &Visit, disks: &[(i32, &DiskStatus)]) -> Markup {
     Listing::titled("Disks", disks)
         .column("Node", |(node, _)| html! { strong { (node) } })
         .column("Directory", |(_, disk)| {
@@ -115,8 +115,8 @@ fn disks(visit: &Visit, disks: &[(i32, &DiskFacts)]) -> Markup {
         .render(visit)
 }
 
-fn quorum(visit: &Visit, quorum: &QuorumFacts) -> Markup {
-    let role = |member: &QuorumMemberFacts| {
+fn quorum(visit: &Visit, quorum: &QuorumDiagnostics) -> Markup {
+    let role = |member: &QuorumMemberStatus| {
         let heard = member.heard_ms.map_or("no response".into(), |ms| format!("no response for {}", time_span(ms)));
         html! {
             @if member.node == quorum.leader && member.is_voter { (badge(Tone::Good, "leader")) }

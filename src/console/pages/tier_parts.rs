@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, name, none, stat};
-use ottla_admin::tier::{TierMode, TierSizes, TopicTierFacts};
+use ottla_admin::tier::{TierMode, TierSizes, TopicTierStatus};
 use ottla_base::phrases::{byte_size, counted, time_span};
-use ottla_client::facts::TierOverview;
+use ottla_client::diagnostics::TierOverview;
 
 /// The figures of the whole bucket.
 pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
@@ -22,7 +22,7 @@ pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
 }
 
 /// The figures of a topic that uses the tier.
-pub(super) fn of_topic(topic: &TopicTierFacts) -> Markup {
+pub(super) fn of_topic(topic: &TopicTierStatus) -> Markup {
     let hint = match topic.mode {
         TierMode::Off => return html! {},
         TierMode::Tiered => "single copy",
@@ -37,7 +37,7 @@ pub(super) fn of_topic(topic: &TopicTierFacts) -> Markup {
 }
 
 /// What stands behind a topic's name.
-pub(super) fn badges(topic: Option<&TopicTierFacts>) -> Markup {
+pub(super) fn badges(topic: Option<&TopicTierStatus>) -> Markup {
     html! {
         @if topic.is_some_and(|it| !matches!(it.mode, TierMode::Off | TierMode::Copied)) {
             " " (badge(Tone::Plain, "Tiered"))

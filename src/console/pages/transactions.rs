@@ -8,7 +8,7 @@ use crate::kit::parts::{Tone, badge, banner, card, empty, name, none, silent_nod
 use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::ProducerId;
 use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_client::facts::{TransactionStanding, UnendedTransaction};
+use ottla_client::diagnostics::{TransactionStanding, UnendedTransaction};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// Of the partitions and of the groups in a row.

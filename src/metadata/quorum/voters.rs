@@ -27,7 +27,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a change is decided from.
 #[derive(Clone, Debug)]
-pub struct VoterFacts {
+pub struct VoterStatus {
     /// The finalized level of `kraft.version`.
     pub kraft_version: i16,
     /// The newest membership is committed, and consists of one set of voters.
@@ -40,7 +40,7 @@ fn timed_out(why: impl Into<String>) -> ApiError {
 }
 
 /// Refuses a change that must not be; pure.
-pub fn check_change(facts: &VoterFacts, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
+pub fn check_change(facts: &VoterStatus, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
     if facts.kraft_version < 1 {
         let what = match change {
             VoterChange::Add(_) => "adding",
@@ -98,11 +98,11 @@ impl RaftNode {
         if self.is_member() { self.voters() } else { self.sender.roster.members() }
     }
 
-    fn facts(&self) -> VoterFacts {
+    fn facts(&self) -> VoterStatus {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let committed = now.committed_membership_config.log_id() == now.membership_config.log_id();
-        VoterFacts {
+        VoterStatus {
             kraft_version: self.image().features.level(KRAFT_VERSION),
             settled: committed && now.membership_config.get_joint_config().len() == 1,
             voters: voters_of(&now),
@@ -256,17 +256,17 @@ mod tests {
         Member { endpoints: vec![MemberEndpoint { listener: "CONTROLLER".into(), address }] }
     }
 
-    fn facts() -> VoterFacts {
+    fn facts() -> VoterStatus {
         let voters = [1, 2].map(|node| (voter(node, 10), member())).into();
-        VoterFacts { kraft_version: 1, settled: true, voters }
+        VoterStatus { kraft_version: 1, settled: true, voters }
     }
 
     #[test]
     fn a_change_is_refused_for_the_first_reason_there_is() {
-        let check = |facts: &VoterFacts, id, change| check_change(facts, id, &change).map_err(|refused| refused.code);
-        let static_voters = VoterFacts { kraft_version: 0, settled: false, ..facts() };
-        let unsettled = VoterFacts { settled: false, ..facts() };
-        let adds = |facts: &VoterFacts, id| check(facts, id, VoterChange::Add(member()));
+        let check = |facts: &VoterStatus, id, change| check_change(facts, id, &change).map_err(|refused| refused.code);
+        let static_voters = VoterStatus { kraft_version: 0, settled: false, ..facts() };
+        let unsettled = VoterStatus { settled: false, ..facts() };
+        let adds = |facts: &VoterStatus, id| check(facts, id, VoterChange::Add(member()));
         assert_eq!(adds(&static_voters, voter(1, 10)), Err(ErrorCode::UnsupportedVersion));
         assert_eq!(adds(&unsettled, voter(1, 10)), Err(ErrorCode::RequestTimedOut));
         assert_eq!(adds(&facts(), voter(1, 10)), Err(ErrorCode::DuplicateVoter));
@@ -275,10 +275,10 @@ mod tests {
         let nowhere = VoterChange::Add(Member::default());
         assert_eq!(check(&facts(), voter(3, 10), nowhere), Err(ErrorCode::InvalidRequest));
 
-        let removes = |facts: &VoterFacts, id| check(facts, id, VoterChange::Remove);
+        let removes = |facts: &VoterStatus, id| check(facts, id, VoterChange::Remove);
         assert_eq!(removes(&facts(), voter(1, 99)), Err(ErrorCode::VoterNotFound), "another directory");
         assert_eq!(removes(&facts(), voter(1, 10)), Ok(()));
-        let last = VoterFacts { voters: [(voter(1, 10), member())].into(), ..facts() };
+        let last = VoterStatus { voters: [(voter(1, 10), member())].into(), ..facts() };
         assert_eq!(removes(&last, voter(1, 10)), Err(ErrorCode::InvalidRequest));
 
         let updates = |id| check(&facts(), id, VoterChange::Update(member()));

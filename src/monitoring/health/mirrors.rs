@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use crate::health::finding::{HealthFinding, counted};
 use ottla_admin::mirror_findings::{MirrorFinding, MirrorTrouble};
-use ottla_admin::mirrors::{MirrorFacts, MirrorProgress, MirrorState, MirroredPartitionFacts};
+use ottla_admin::mirrors::{MirrorDetails, MirrorProgress, MirrorState, MirroredPartitionStatus};
 use ottla_api::Services;
 use ottla_metrics::{Condition, MIRROR_INCOMPLETE};
 
@@ -33,7 +33,7 @@ impl MirrorHealth {
     }
 }
 
-fn of_mirror(mirror: &MirrorFacts) -> Vec<HealthFinding> {
+fn of_mirror(mirror: &MirrorDetails) -> Vec<HealthFinding> {
     let findings = mirror.findings();
     let having = |trouble| named(findings.iter().filter(|finding| finding.trouble == trouble).cloned());
     let all = [
@@ -49,14 +49,14 @@ fn of_mirror(mirror: &MirrorFacts) -> Vec<HealthFinding> {
 }
 
 /// A source may go once its topics are stopped or paused.
-fn source_error(mirror: &MirrorFacts) -> Option<String> {
+fn source_error(mirror: &MirrorDetails) -> Option<String> {
     let error = mirror.sync.as_ref()?.notices.iter().find(|notice| notice.is_error && notice.area == "source")?;
     let is_needed = mirror.topics.iter().any(|topic| is_fetched(topic.state));
     is_needed.then(|| error.text.clone())
 }
 
 /// Names no topic or group, because the viewer may not be allowed to describe them.
-fn incomplete(mirror: &MirrorFacts) -> Option<String> {
+fn incomplete(mirror: &MirrorDetails) -> Option<String> {
     let is_active = !mirror.started.is_empty() || mirror.topics.iter().any(|topic| topic.state != MirrorState::Stopped);
     let lacking = mirror.sync.as_ref()?.notices.iter().filter(|it| it.is_incomplete && it.area != "source");
     let areas: Vec<&str> = lacking.filter(|_| is_active).map(|notice| notice.area.as_str()).collect();
@@ -64,9 +64,9 @@ fn incomplete(mirror: &MirrorFacts) -> Option<String> {
     (!areas.is_empty()).then(|| Vec::from_iter(areas.chunk_by(|one, next| one == next).map(of_area)).join(", "))
 }
 
-fn unfetched(mirror: &MirrorFacts) -> Option<String> {
+fn unfetched(mirror: &MirrorDetails) -> Option<String> {
     let is_long = |progress: &MirrorProgress| progress.behind_ms > UNFETCHED_MS_MAX;
-    let is_stuck = |it: &&MirroredPartitionFacts| is_fetched(it.state) && it.progress.as_ref().is_some_and(is_long);
+    let is_stuck = |it: &&MirroredPartitionStatus| is_fetched(it.state) && it.progress.as_ref().is_some_and(is_long);
     let topics = mirror.topics.iter();
     named(topics.flat_map(|topic| topic.partitions.iter().filter(is_stuck).filter_map(move |it| topic.finding(it))))
 }
@@ -84,15 +84,15 @@ fn named<'a>(mut findings: impl Iterator<Item = MirrorFinding<'a>>) -> Option<St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_admin::mirrors::{MirrorNotice, MirrorSyncFacts, MirroredTopicFacts};
+    use ottla_admin::mirrors::{MirrorNotice, MirrorSyncStatus, MirroredTopicStatus};
 
     /// The conditions of a mirror with one partition, whose source does not answer.
     fn conditions(state: MirrorState, is_forced: bool, late_end: Option<i64>) -> Vec<&'static str> {
-        let partitions = vec![MirroredPartitionFacts { state, late_end, ..Default::default() }];
-        let topics = vec![MirroredTopicFacts { state, is_forced, partitions, ..Default::default() }];
+        let partitions = vec![MirroredPartitionStatus { state, late_end, ..Default::default() }];
+        let topics = vec![MirroredTopicStatus { state, is_forced, partitions, ..Default::default() }];
         let notices = vec![MirrorNotice { area: "source".into(), is_error: true, ..Default::default() }];
-        let sync = Some(MirrorSyncFacts { notices, ..Default::default() });
-        of_mirror(&MirrorFacts { topics, sync, ..Default::default() }).iter().map(|it| it.condition.name).collect()
+        let sync = Some(MirrorSyncStatus { notices, ..Default::default() });
+        of_mirror(&MirrorDetails { topics, sync, ..Default::default() }).iter().map(|it| it.condition.name).collect()
     }
 
     #[test]

@@ -30,7 +30,7 @@ use self::replicas::ReplicaSurvey;
 use self::tier::TierHealth;
 use self::users::FormattedUsers;
 use self::warnings::{ConditionLog, CopyLog, CopyProgress};
-use ottla_admin::nodes::{ClusterSurvey, QuorumFacts};
+use ottla_admin::nodes::{ClusterSurvey, QuorumDiagnostics};
 use ottla_api::Services;
 use ottla_base::ids::TopicIdPartition;
 use ottla_broker::deadlines::millis;
@@ -212,7 +212,7 @@ impl Health {
     }
 
     /// The quorum as it was seen last; `None` without a leader that most voters answer.
-    pub(crate) fn quorum_facts(&self) -> Option<QuorumFacts> {
+    pub(crate) fn quorum_diagnostics(&self) -> Option<QuorumDiagnostics> {
         self.last.lock().view.as_ref().map(QuorumView::facts)
     }
 

@@ -3,7 +3,7 @@
 //! Invariant: times are compared on the leader's clock only.
 
 use crate::health::finding::HealthFinding;
-use ottla_admin::nodes::{QuorumFacts, QuorumMemberFacts};
+use ottla_admin::nodes::{QuorumDiagnostics, QuorumMemberStatus};
 use ottla_base::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
 use ottla_metadata::{ClusterImage, QuorumReplica, QuorumState};
 use ottla_metrics::Condition;
@@ -69,11 +69,11 @@ impl QuorumView {
     }
 
     /// The voters and the observers, for the overview.
-    pub fn facts(&self) -> QuorumFacts {
+    pub fn facts(&self) -> QuorumDiagnostics {
         let QuorumState { leader, leader_epoch, high_watermark, voters, observers, nodes } = &self.state;
         let member = |replica: &QuorumReplica, is_voter: bool| {
             let endpoint = nodes.iter().find(|(id, _)| *id == replica.id).and_then(|(_, endpoints)| endpoints.first());
-            QuorumMemberFacts {
+            QuorumMemberStatus {
                 node: replica.id.0,
                 is_voter,
                 address: endpoint.map(|endpoint| endpoint.address.to_string()),
@@ -84,7 +84,7 @@ impl QuorumView {
         };
         let members = voters.iter().map(|one| member(one, true)).chain(observers.iter().map(|one| member(one, false)));
         let members = members.collect();
-        QuorumFacts { leader: leader.0, epoch: *leader_epoch, high_watermark: *high_watermark, members }
+        QuorumDiagnostics { leader: leader.0, epoch: *leader_epoch, high_watermark: *high_watermark, members }
     }
 
     /// What is wrong with the voters.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acls::{ALL_ACLS, add_acls, remove_acls};
 use super::error::AccessError;
 use super::propagation::becomes_visible;
-use ottla_admin::roles::{RoleFacts, RolesRequest};
+use ottla_admin::roles::{RoleDetails, RolesRequest};
 use ottla_base::phrases::counted;
 use ottla_client::{Destination, KafkaClient};
 use ottla_security::acl::Acl;
@@ -23,7 +23,7 @@ pub struct ClusterAccess {
     pub acls: Vec<Acl>,
     pub roles: BTreeMap<String, RoleDescription>,
     /// `None` if the broker knows no roles.
-    pub facts: Option<RoleFacts>,
+    pub facts: Option<RoleDetails>,
 }
 
 #[derive(Default, Debug)]
@@ -158,7 +158,7 @@ fn role_named_by(principal: &str) -> Option<&str> {
     role_of(principal).or_else(|| principal.strip_prefix(MEMBERS)?.strip_prefix(':'))
 }
 
-fn roles_in(acls: &[Acl], facts: Option<&RoleFacts>) -> BTreeMap<String, RoleDescription> {
+fn roles_in(acls: &[Acl], facts: Option<&RoleDetails>) -> BTreeMap<String, RoleDescription> {
     let dormant: BTreeSet<&(String, String)> = facts.iter().flat_map(|facts| &facts.dormant).collect();
     let mut roles = BTreeMap::new();
     for acl in acls {
@@ -187,7 +187,7 @@ mod tests {
         let mut acls = membership_acls("a", &["User:new".into(), "Group:old".into()]).unwrap();
         acls.extend([right("Role:a"), right("RedpandaRole:a"), right("Members:a"), right("User:a")]);
         let facts =
-            RoleFacts { dormant: vec![("a".into(), "Group:old".into())], dormant_count: 1, ..Default::default() };
+            RoleDetails { dormant: vec![("a".into(), "Group:old".into())], dormant_count: 1, ..Default::default() };
         let access = ClusterAccess { roles: roles_in(&acls, Some(&facts)), acls: acls.clone(), facts: Some(facts) };
         let role = access.role("a").unwrap();
         assert_eq!((role.members.join(" "), role.dormant.join(" ")), ("User:new".into(), "Group:old".into()));

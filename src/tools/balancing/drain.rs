@@ -105,7 +105,7 @@ fn is_present(broker: &BrokerBalance) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_admin::nodes::{QuorumFacts, QuorumMemberFacts};
+    use ottla_admin::nodes::{QuorumDiagnostics, QuorumMemberStatus};
     use ottla_base::ids::KafkaUuid;
 
     /// Brokers 1 to 3 with a replica each; 2 and 3 are draining.
@@ -117,9 +117,9 @@ mod tests {
 
     /// The voters are 1 and 9; 2 observes.
     fn removal(ids: &[i32], is_dynamic: bool) -> Result<Leavers, String> {
-        let members = [1, 9, 2].map(|node| QuorumMemberFacts { node, is_voter: node != 2, ..Default::default() });
+        let members = [1, 9, 2].map(|node| QuorumMemberStatus { node, is_voter: node != 2, ..Default::default() });
         let directories = [1, 9].into_iter().filter(|_| is_dynamic).map(|id| (id, KafkaUuid(7))).collect();
-        let facts = QuorumFacts { members: members.into(), ..QuorumFacts::default() };
+        let facts = QuorumDiagnostics { members: members.into(), ..QuorumDiagnostics::default() };
         Ok(Leavers::to_remove(ids, &report(), &QuorumDescription { facts, directories })?)
     }
 

@@ -6,7 +6,7 @@
 use super::drain::Leavers;
 use super::error::BalancingError;
 use super::words::named;
-use ottla_admin::nodes::QuorumMemberFacts;
+use ottla_admin::nodes::QuorumMemberStatus;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_client::{ClientError, Destination, KafkaClient, QuorumDescription};
@@ -37,7 +37,7 @@ pub async fn remove_nodes(
 /// Which of the `leaving` voters goes next: silent ones first, and the leader last, which saves elections. Pure.
 fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32, KafkaUuid)>, ClientError> {
     let voters = quorum.facts.members.iter().filter(|member| member.is_voter);
-    let (going, staying): (Vec<&QuorumMemberFacts>, Vec<_>) = voters.partition(|voter| leaving.contains(&voter.node));
+    let (going, staying): (Vec<&QuorumMemberStatus>, Vec<_>) = voters.partition(|voter| leaving.contains(&voter.node));
     let Some(next) = going.iter().min_by_key(|voter| (voter.answers, voter.node == quorum.facts.leader)) else {
         return Ok(None);
     };
@@ -54,13 +54,14 @@ fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_admin::nodes::QuorumFacts;
+    use ottla_admin::nodes::QuorumDiagnostics;
 
     /// Of the voters 1 to 5, which 1 leads.
     fn next(leaving: &[i32], silent: &[i32]) -> Result<Option<i32>, String> {
         let voter =
-            |node| QuorumMemberFacts { node, is_voter: true, answers: !silent.contains(&node), ..Default::default() };
-        let facts = QuorumFacts { leader: 1, members: (1..=5).map(voter).collect(), ..QuorumFacts::default() };
+            |node| QuorumMemberStatus { node, is_voter: true, answers: !silent.contains(&node), ..Default::default() };
+        let facts =
+            QuorumDiagnostics { leader: 1, members: (1..=5).map(voter).collect(), ..QuorumDiagnostics::default() };
         Ok(next_voter(leaving, &QuorumDescription { facts, ..Default::default() })?.map(|(id, _)| id))
     }
 

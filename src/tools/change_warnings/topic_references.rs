@@ -9,7 +9,7 @@ use super::cluster_state::{ClusterState, DEAD_LETTERS_ENABLE, PlannedTopic, is_t
 use super::warning::{ChangeWarning, WarningKind};
 use crate::delay_routes::routes_involving;
 use ottla_base::phrases::{counted, shell_word};
-use ottla_client::facts::delay_overview;
+use ottla_client::diagnostics::delay_overview;
 use ottla_client::{ClientError, ConfigResource, KafkaClient};
 use ottla_config::broker_row;
 use ottla_config::queues::DELAY_TARGET;

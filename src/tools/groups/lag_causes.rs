@@ -9,7 +9,7 @@ use ottla_admin::groups::LagTrend;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{counted, shell_word};
 use ottla_client::KafkaClient;
-use ottla_client::facts::{FrequentKey, percent, range_keys};
+use ottla_client::diagnostics::{FrequentKey, percent, range_keys};
 
 /// A key explains a partition's lag from this share of its unread records on.
 const HOT_SHARE: f64 = 0.5;

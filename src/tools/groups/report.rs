@@ -9,11 +9,11 @@ use serde::Serialize;
 use super::choice::{partition_list, topic_named};
 use super::reset::LOG_END;
 use ottla_admin::delays::ShareRetries;
-use ottla_admin::groups::{GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LagTrend, Rebalance};
+use ottla_admin::groups::{GroupDetails, GroupLag, GroupOverview, GroupPartitionLag, LagTrend, Rebalance};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::facts::{FrequentKey, share_retries};
+use ottla_client::diagnostics::{FrequentKey, share_retries};
 use ottla_client::{ClientError, GroupMembership, KafkaClient, KeptOffset, MemberDescription, PartitionName, Visible};
 
 /// Groups that are asked about at the same time.
@@ -131,7 +131,7 @@ impl GroupReport {
         }
     }
 
-    fn joined(group: GroupMembership, facts: GroupFacts) -> GroupReport {
+    fn joined(group: GroupMembership, facts: GroupDetails) -> GroupReport {
         let mut partitions = BTreeMap::new();
         for GroupPartitionLag { topic, partition, committed, end, lag } in facts.partitions {
             let name = PartitionName::new(&topic, partition);
@@ -213,7 +213,7 @@ pub async fn log_ends(
     client.offsets_at(&times, Visible::Everything).await.into_iter().map(|(name, end)| Ok((name, end?))).collect()
 }
 
-fn plain_facts(group: &GroupMembership, offsets: &KeptOffsets, ends: &BTreeMap<PartitionName, Offset>) -> GroupFacts {
+fn plain_facts(group: &GroupMembership, offsets: &KeptOffsets, ends: &BTreeMap<PartitionName, Offset>) -> GroupDetails {
     let partitions = offsets.iter().map(|(name, kept)| {
         let committed = kept.offset;
         let end = ends.get(name).copied();
@@ -236,7 +236,7 @@ fn plain_facts(group: &GroupMembership, offsets: &KeptOffsets, ends: &BTreeMap<P
         recent_rebalances: 0,
         last_rebalance_ms: None,
     };
-    GroupFacts { overview, partitions, partitions_left_out: 0, rebalances: Vec::new(), counted_since_ms: 0 }
+    GroupDetails { overview, partitions, partitions_left_out: 0, rebalances: Vec::new(), counted_since_ms: 0 }
 }
 
 fn plain_lag(offsets: Option<i64>) -> GroupLag {

@@ -1,9 +1,9 @@
 //! The commands to a mirror, and the looks at it that come before them. Errors are sentences without a full stop.
 
 use super::choice::MirrorTopicChoice;
-use ottla_admin::mirrors::{MirrorAction, MirrorCommand, MirrorFacts, TopicPatterns};
+use ottla_admin::mirrors::{MirrorAction, MirrorCommand, MirrorDetails, TopicPatterns};
 use ottla_base::error::ErrorCode;
-use ottla_client::facts::ClusterMirrors;
+use ottla_client::diagnostics::ClusterMirrors;
 use ottla_client::{ClientError, Destination, KafkaClient};
 
 /// All mirrors.
@@ -12,7 +12,7 @@ pub async fn look(client: &KafkaClient) -> Result<ClusterMirrors, String> {
 }
 
 /// Takes one mirror, with the chosen topics alone.
-pub fn find(all: Vec<MirrorFacts>, name: &str, choice: &MirrorTopicChoice) -> Result<MirrorFacts, String> {
+pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicChoice) -> Result<MirrorDetails, String> {
     let unknown = || format!("Mirror {name:?} does not exist; use --list to show all mirrors");
     let mut mirror = all.into_iter().find(|mirror| mirror.name == name).ok_or_else(unknown)?;
     mirror.topics.retain(|topic| choice.has(&topic.name));
@@ -26,7 +26,7 @@ pub async fn give(client: &KafkaClient, mirror: &str, action: MirrorAction) -> R
 }
 
 /// Recovers only the topics with a failure in `mirror`, which the user has been shown.
-pub async fn recover(client: &KafkaClient, mirror: &MirrorFacts) -> Result<Vec<String>, String> {
+pub async fn recover(client: &KafkaClient, mirror: &MirrorDetails) -> Result<Vec<String>, String> {
     let failed = mirror.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.failure.is_some()));
     let names = Vec::from_iter(failed.map(|topic| topic.name.clone()));
     if !names.is_empty() {

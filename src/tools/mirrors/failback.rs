@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::following::MirrorWatch;
 use super::words;
 use crate::records::{ShownRecord, write_json_line};
-use ottla_admin::mirrors::{FailbackPhase, MirrorFacts, MirroredTopicFacts};
+use ottla_admin::mirrors::{FailbackPhase, MirrorDetails, MirroredTopicStatus};
 use ottla_base::ids::{Offset, ProducerId};
 use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_records::{BatchHeader, EndMarker, batches, records};
@@ -27,7 +27,7 @@ pub async fn await_diverged(
     let mut watch = MirrorWatch::new(client, mirror);
     loop {
         let facts = watch.next(drop).await?;
-        let unsaved = |it: &&MirroredTopicFacts| it.failback.is_some_and(|phase| phase <= FailbackPhase::Saving);
+        let unsaved = |it: &&MirroredTopicStatus| it.failback.is_some_and(|phase| phase <= FailbackPhase::Saving);
         let chosen = facts.topics.iter().filter(|it| topics.contains(&it.name));
         let ranges = chosen.filter(unsaved).flat_map(|topic| {
             topic.partitions.iter().map(|it| {
@@ -74,7 +74,7 @@ pub async fn await_truncated(
     }
 }
 
-fn obstacle(mirror: &MirrorFacts, is_saved: bool) -> Option<String> {
+fn obstacle(mirror: &MirrorDetails, is_saved: bool) -> Option<String> {
     let mut errors = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.is_error && it.topic.is_none());
     errors.find(|it| ["source", "failback"].contains(&&*it.area) && (is_saved || it.group.is_none())).map(words::notice)
 }

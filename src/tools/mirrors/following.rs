@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::commands::explained;
 use super::words;
-use ottla_admin::mirrors::{MirrorFacts, MirrorNotice, MirrorState};
+use ottla_admin::mirrors::{MirrorDetails, MirrorNotice, MirrorState};
 use ottla_base::ids::Offset;
 use ottla_client::{KafkaClient, RetryPolicy, is_retriable};
 
@@ -52,7 +52,7 @@ impl MirrorStop<'_> {
         &self,
         client: &KafkaClient,
         mut show: impl FnMut(&str, Option<String>),
-    ) -> Result<MirrorFacts, String> {
+    ) -> Result<MirrorDetails, String> {
         let env = client.env();
         let mut watch = MirrorWatch::new(client, self.mirror);
         let mut known_from = env.now() + COMMAND_DELAY;
@@ -86,10 +86,10 @@ pub async fn await_start(
     mirror: &str,
     topics: &BTreeSet<String>,
     timeout: Duration,
-) -> Result<(MirrorFacts, Vec<String>), String> {
+) -> Result<(MirrorDetails, Vec<String>), String> {
     let env = client.env();
     let mut watch = MirrorWatch::new(client, mirror);
-    let mut last = MirrorFacts::default();
+    let mut last = MirrorDetails::default();
     let commanded = env.now();
     let mut round_seen = None;
     let waiting = async {
@@ -116,13 +116,13 @@ pub async fn await_start(
     Ok((last, sentences))
 }
 
-fn errors(mirror: &MirrorFacts) -> impl Iterator<Item = &MirrorNotice> {
+fn errors(mirror: &MirrorDetails) -> impl Iterator<Item = &MirrorNotice> {
     mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|notice| notice.is_error)
 }
 
 /// Those of the `topics` that the mirror lacks, each with its error.
 fn missing<'a>(
-    mirror: &'a MirrorFacts,
+    mirror: &'a MirrorDetails,
     topics: &'a BTreeSet<String>,
 ) -> impl Iterator<Item = (&'a str, Option<&'a MirrorNotice>)> {
     let existing = BTreeSet::from_iter(mirror.topics.iter().map(|topic| &topic.name));
@@ -138,7 +138,7 @@ impl<'a> MirrorWatch<'a> {
     }
 
     /// Asks until brokers answer; `retried` gets the errors until then.
-    pub(super) async fn next(&mut self, mut retried: impl FnMut(String)) -> Result<MirrorFacts, String> {
+    pub(super) async fn next(&mut self, mut retried: impl FnMut(String)) -> Result<MirrorDetails, String> {
         let env = self.client.env();
         loop {
             env.sleep(self.pause).await;

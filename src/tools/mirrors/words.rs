@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use ottla_admin::mirror_findings::offsets_text;
-use ottla_admin::mirrors::{MirrorFacts, MirrorNotice, MirrorProgress, MirrorState, TopicPatterns};
+use ottla_admin::mirrors::{MirrorDetails, MirrorNotice, MirrorProgress, MirrorState, TopicPatterns};
 use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_client::facts::MirrorFigures;
+use ottla_client::diagnostics::MirrorFigures;
 
 const UNKNOWN: &str = "unknown";
 
 /// `3 topics MIRRORING, 1 topic FAILED`. A topic with a failed partition counts as FAILED.
-pub fn states(mirror: &MirrorFacts) -> String {
+pub fn states(mirror: &MirrorDetails) -> String {
     let mut counts = BTreeMap::<MirrorState, usize>::new();
     for figures in mirror.topics.iter().filter_map(|topic| MirrorFigures::of_topics([topic])) {
         *counts.entry(figures.state).or_default() += 1;
@@ -30,7 +30,7 @@ pub fn cells(figures: &MirrorFigures) -> [String; 4] {
 }
 
 /// The states and the lag.
-pub fn progress(mirror: &MirrorFacts) -> String {
+pub fn progress(mirror: &MirrorDetails) -> String {
     let lag = MirrorFigures::of_topics(&mirror.topics).and_then(|figures| figures.lag);
     format!("{}, lag {}", states(mirror), lag.map_or(UNKNOWN.into(), grouped))
 }
@@ -45,7 +45,7 @@ pub fn notice(notice: &MirrorNotice) -> String {
 }
 
 /// When the source has answered, and how many groups follow it.
-pub fn syncing(mirror: &MirrorFacts) -> String {
+pub fn syncing(mirror: &MirrorDetails) -> String {
     let Some(sync) = &mirror.sync else {
         return "The sync status of topics, settings and groups is unknown: no broker has reported it".into();
     };
@@ -60,7 +60,7 @@ pub fn syncing(mirror: &MirrorFacts) -> String {
 }
 
 /// The patterns by which new topics of the source are taken.
-pub fn started(mirror: &MirrorFacts) -> String {
+pub fn started(mirror: &MirrorDetails) -> String {
     let one = |TopicPatterns { include, exclude }: &TopicPatterns| {
         let include = if include.is_empty() { ".*".into() } else { include.join(",") };
         if exclude.is_empty() { include } else { format!("{include} except {}", exclude.join(",")) }
@@ -74,7 +74,7 @@ pub fn started(mirror: &MirrorFacts) -> String {
 }
 
 /// What a forced stop of these topics costs, as far as it is known.
-pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
+pub fn losses(mirror: &MirrorDetails) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut unsure = 0_usize;
     for topic in mirror.topics.iter().filter(|topic| topic.state != MirrorState::Stopped) {
@@ -100,7 +100,7 @@ pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
 }
 
 /// The ACLs, users and topic settings that differ from the source's, and that a cutover without force waits for.
-pub fn unresolved(mirror: &MirrorFacts) -> impl Iterator<Item = String> {
+pub fn unresolved(mirror: &MirrorDetails) -> impl Iterator<Item = String> {
     let notices = mirror.sync.iter().flat_map(|sync| &sync.notices);
     notices.filter(|it| it.is_incomplete && ["acls", "users", "settings"].contains(&&*it.area)).map(notice)
 }
@@ -108,7 +108,7 @@ pub fn unresolved(mirror: &MirrorFacts) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_admin::mirrors::{MirroredPartitionFacts, MirroredTopicFacts};
+    use ottla_admin::mirrors::{MirroredPartitionStatus, MirroredTopicStatus};
 
     #[test]
     fn a_forced_stop_names_what_is_known_to_be_lost_and_counts_the_rest() {
@@ -116,10 +116,10 @@ mod tests {
             Some(MirrorProgress { high_watermark: 5, source_end, lag, open_transaction, ..Default::default() })
         };
         let all = [progress(Some(5), Some(0), None), progress(Some(8), None, Some(3)), None];
-        let partition = |(partition, progress)| MirroredPartitionFacts { partition, progress, ..Default::default() };
+        let partition = |(partition, progress)| MirroredPartitionStatus { partition, progress, ..Default::default() };
         let partitions = (0..).zip(all).map(partition).collect();
-        let topics = vec![MirroredTopicFacts { name: "t".into(), partitions, ..Default::default() }];
-        let mirror = MirrorFacts { topics, ..Default::default() };
+        let topics = vec![MirroredTopicStatus { name: "t".into(), partitions, ..Default::default() }];
+        let mirror = MirrorDetails { topics, ..Default::default() };
         let wanted = [
             "t-1: offsets 5 to 7 will not be copied",
             "t-1: open transactions will be aborted, starting at offset 3",

@@ -10,7 +10,7 @@ use crate::pages::transactions;
 use ottla_admin::groups::{GroupOverview, LAG_HISTORY_STEP_MS, Rebalance};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_client::facts::lag_history;
+use ottla_client::diagnostics::lag_history;
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{
     BacklogKeys, GroupFinding, GroupHealth, GroupReport, RecordPosition, rebalance_details, type_name,

@@ -7,7 +7,7 @@ use crate::kit::parts::{Tone, banner, name, none, stat};
 use ottla_base::phrases::{grouped, time_span};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::TopicDescription;
-use ottla_client::facts::delay_overview;
+use ottla_client::diagnostics::delay_overview;
 
 /// Nothing for a topic without a target.
 pub(super) async fn section(visit: &Visit, topic: &TopicDescription) -> Markup {

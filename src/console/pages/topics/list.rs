@@ -10,9 +10,9 @@ use super::shared::{byte_rate, health_badge, may, missing_loads};
 use crate::kit::parts::{Tone, badge, command, empty, name, none};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::tier_parts::badges;
-use ottla_admin::tier::{TierMode, TopicTierFacts};
+use ottla_admin::tier::{TierMode, TopicTierStatus};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::facts::{TopicLoad, TopicLoads};
+use ottla_client::diagnostics::{TopicLoad, TopicLoads};
 use ottla_client::{ReplicationHealth, TopicDescription};
 use ottla_config::queues::DELAY_TARGET;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -25,7 +25,7 @@ struct TopicListRow<'a> {
     health: ReplicationHealth,
     /// `None` unless the leaders of all partitions have reported.
     load: Option<&'a TopicLoad>,
-    tier: Option<&'a TopicTierFacts>,
+    tier: Option<&'a TopicTierStatus>,
 }
 
 /// What the list shows of a topic's settings.

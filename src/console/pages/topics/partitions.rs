@@ -10,10 +10,10 @@ use super::shared::{byte_rate, health_badge, may, missing_loads, named_topic, to
 use crate::kit::parts::{Tone, badge, none, stat};
 use crate::kit::{Listing, PageOutcome, Visit};
 use crate::pages::tier_parts;
-use ottla_admin::tier::TopicTierFacts;
+use ottla_admin::tier::TopicTierStatus;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::facts::{PartitionLoads, TierOverview, TopicLoad};
+use ottla_client::diagnostics::{PartitionLoads, TierOverview, TopicLoad};
 use ottla_client::{PartitionDescription, ReplicationHealth, RetryPolicy, TopicDescription};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
@@ -67,7 +67,7 @@ fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
 }
 
 /// `is_complete` is false if the leader of a partition has not reported.
-fn figures(total: &TopicLoad, is_complete: bool, stored: Option<&TopicTierFacts>) -> Markup {
+fn figures(total: &TopicLoad, is_complete: bool, stored: Option<&TopicTierStatus>) -> Markup {
     let sum = |label, value: String, hint| match is_complete {
         true => stat(label, value, hint),
         false => stat(label, none(), "unknown while a partition is unavailable"),

@@ -9,7 +9,7 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
 use ottla_admin::group_pages::{GroupCounts, GroupPage, GroupPageRequest};
-use ottla_admin::groups::{GroupFacts, GroupOverview, InspectGroup, LagHistoryRequest, ListGroupOverviews};
+use ottla_admin::groups::{GroupDetails, GroupOverview, InspectGroup, LagHistoryRequest, ListGroupOverviews};
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::BrokerId;
 
@@ -34,7 +34,7 @@ impl KafkaClient {
     }
 
     /// The lag of a group in each partition, and its last rebalances; `None` if there is no such group.
-    pub async fn group_facts(&self, group: &str) -> Result<Option<GroupFacts>, ClientError> {
+    pub async fn group_facts(&self, group: &str) -> Result<Option<GroupDetails>, ClientError> {
         let coordinator = Destination::Coordinator(CoordinatorType::Group, group);
         let answer = self.ask(coordinator, &InspectGroup { group: group.to_owned() }).await;
         answer.map_err(|error| error.about(format_args!("group {group}")))

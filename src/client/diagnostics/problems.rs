@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use ottla_admin::nodes::{
-    ClusterSurvey, DiskFacts, NodeCondition, NodeFacts, SurveyedBroker, TroubledPartition, TroubledPartitions,
+    ClusterSurvey, DiskStatus, NodeCondition, NodeDiagnostics, SurveyedBroker, TroubledPartition, TroubledPartitions,
 };
 use ottla_base::phrases::{byte_size, counted};
 
@@ -70,8 +70,8 @@ pub struct NodeOverview {
     /// `None` for a node that is no broker.
     pub broker: Option<SurveyedBroker>,
     /// What it has told of itself, but for its disks.
-    pub facts: Option<NodeFacts>,
-    pub disks: Vec<DiskFacts>,
+    pub facts: Option<NodeDiagnostics>,
+    pub disks: Vec<DiskStatus>,
 }
 
 /// Whether a node serves.
@@ -146,11 +146,11 @@ impl NodeOverview {
 }
 
 /// The state of a disk, for a table, and how grave it is.
-pub fn disk_state(disk: &DiskFacts) -> (&'static str, ClusterGrade) {
+pub fn disk_state(disk: &DiskStatus) -> (&'static str, ClusterGrade) {
     let is_short = |(free, total): (u64, u64)| free < FREE_BYTES_MIN && (free as f64) < total as f64 * FREE_SHARE_MIN;
     match disk {
-        DiskFacts { is_offline: true, .. } => ("offline", ClusterGrade::Degraded),
-        DiskFacts { is_full: true, .. } => ("full", ClusterGrade::Impaired),
+        DiskStatus { is_offline: true, .. } => ("offline", ClusterGrade::Degraded),
+        DiskStatus { is_full: true, .. } => ("full", ClusterGrade::Impaired),
         _ if disk.free_bytes.zip(disk.total_bytes).is_some_and(is_short) => ("nearly full", ClusterGrade::Degraded),
         _ => ("online", ClusterGrade::Well),
     }

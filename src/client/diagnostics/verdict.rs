@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemFinder};
-use ottla_admin::nodes::{ClusterSurvey, DiskFacts, HISTORY_STEP_MS, HistoryPoint, NodeFacts, NodeReport, QuorumFacts};
+use ottla_admin::nodes::{
+    ClusterSurvey, DiskStatus, HISTORY_STEP_MS, HistoryPoint, NodeDiagnostics, NodeReport, QuorumDiagnostics,
+};
 use ottla_base::phrases::counted;
 
 /// A cluster at one moment.
@@ -23,7 +25,7 @@ pub struct ClusterStatus {
     pub partitions: usize,
     /// Brokers and controllers, by their ids.
     pub nodes: Vec<NodeOverview>,
-    pub quorum: Option<QuorumFacts>,
+    pub quorum: Option<QuorumDiagnostics>,
     /// The last ten seconds of the nodes that have answered.
     pub now: Option<HistoryPoint>,
     /// Their last hour, if it was asked for.
@@ -57,8 +59,8 @@ pub(super) struct ClusterFindings {
     pub source: StatusSource,
     pub replies: BTreeMap<i32, NodeReply>,
     pub survey: ClusterSurvey,
-    pub disks: BTreeMap<i32, Vec<DiskFacts>>,
-    pub quorum: Option<QuorumFacts>,
+    pub disks: BTreeMap<i32, Vec<DiskStatus>>,
+    pub quorum: Option<QuorumDiagnostics>,
     /// Why no controller answers a broker without facts.
     pub lost_quorum: Option<String>,
 }
@@ -128,7 +130,7 @@ impl ClusterFindings {
             node.why = why;
             node.address = broker.address.clone();
             node.broker = Some(broker.clone());
-            node.facts = facts.map(|facts| NodeFacts { disks: Vec::new(), ..facts });
+            node.facts = facts.map(|facts| NodeDiagnostics { disks: Vec::new(), ..facts });
             nodes.insert(id, node);
         }
         for voter in self.quorum.iter().flat_map(|quorum| &quorum.members).filter(|member| member.is_voter) {
@@ -167,17 +169,17 @@ fn joined<'a>(reports: impl Iterator<Item = &'a NodeReport> + Clone) -> Vec<Hist
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_admin::nodes::{NodeCondition, QuorumMemberFacts, SurveyedBroker};
+    use ottla_admin::nodes::{NodeCondition, QuorumMemberStatus, SurveyedBroker};
 
     /// Brokers 1 to 3 and the controller 9. Each broker reports what `change` makes of a cluster that is well.
     fn status(silent: &[i32], change: impl Fn(i32, &mut NodeReport)) -> ClusterStatus {
         let reply = |node| {
             let broker = SurveyedBroker { led: 2, hosted: 6, ..SurveyedBroker::default() };
             let brokers = (1..=3).map(|id| (id, broker.clone())).collect();
-            let voter = QuorumMemberFacts { node: 9, is_voter: true, answers: true, ..QuorumMemberFacts::default() };
+            let voter = QuorumMemberStatus { node: 9, is_voter: true, answers: true, ..QuorumMemberStatus::default() };
             let mut report = NodeReport {
                 cluster: ClusterSurvey { brokers, topics: 1, partitions: 6, ..ClusterSurvey::default() },
-                quorum: Some(QuorumFacts { leader: 9, members: vec![voter], ..QuorumFacts::default() }),
+                quorum: Some(QuorumDiagnostics { leader: 9, members: vec![voter], ..QuorumDiagnostics::default() }),
                 ..NodeReport::default()
             };
             change(node, &mut report);
@@ -221,7 +223,7 @@ mod tests {
         };
         check(&[], cut_off, Degraded, "Node 1 cannot reach the active controller");
         let full = |node, report: &mut NodeReport| {
-            report.own.disks.push(DiskFacts { is_full: node == 2, ..DiskFacts::default() });
+            report.own.disks.push(DiskStatus { is_full: node == 2, ..DiskStatus::default() });
         };
         check(&[], full, Impaired, "A disk on node 2 is full and is rejecting writes");
         let voter = |_, report: &mut NodeReport| report.quorum.as_mut().unwrap().members[0].answers = false;

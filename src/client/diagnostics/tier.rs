@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::tier::{
-    BucketFacts, PartitionTierFacts, TierMode, TierReport, TierRequest, TierSizes, TopicTierFacts,
+    BucketStatus, PartitionTierStatus, TierMode, TierReport, TierRequest, TierSizes, TopicTierStatus,
 };
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::PartitionIndex;
@@ -16,13 +16,13 @@ use ottla_base::ids::PartitionIndex;
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct TierOverview {
     /// `None` without a tier, or without Describe on the cluster.
-    pub bucket: Option<BucketFacts>,
+    pub bucket: Option<BucketStatus>,
     /// Of all `topics` that use the tier.
     pub total: TierSizes,
-    pub topics: BTreeMap<String, TopicTierFacts>,
+    pub topics: BTreeMap<String, TopicTierStatus>,
     /// Those of the topic that was asked for.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub partitions: BTreeMap<PartitionIndex, PartitionTierFacts>,
+    pub partitions: BTreeMap<PartitionIndex, PartitionTierStatus>,
     pub silent: Vec<SilentNode>,
 }
 
@@ -66,8 +66,8 @@ mod tests {
     fn sizes_add_up_and_the_longest_lag_counts() {
         let report = |node: i32| {
             let sizes = TierSizes { local_bytes: 1, tier_bytes: 10, lag_bytes: 1, lag_ms: i64::from(node % 3) };
-            let topic = |name: &str, mode| (name.to_owned(), TopicTierFacts { mode, is_encrypted: true, sizes });
-            let bucket = Some(BucketFacts { restore_point_age_ms: (node == 2).then_some(7), ..Default::default() });
+            let topic = |name: &str, mode| (name.to_owned(), TopicTierStatus { mode, is_encrypted: true, sizes });
+            let bucket = Some(BucketStatus { restore_point_age_ms: (node == 2).then_some(7), ..Default::default() });
             let topics = vec![topic("orders", TierMode::Tiered), topic("secret", TierMode::Off)];
             (node, TierReport { bucket, topics, partitions: Vec::new() })
         };

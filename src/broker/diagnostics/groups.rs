@@ -21,7 +21,7 @@ use crate::handles::BrokerHandles;
 use crate::share::ShareOffsets;
 use ottla_admin::group_pages::{GroupPage, GroupPageRequest};
 use ottla_admin::groups::{
-    CoordinatedGroups, FindUnread, GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LAG_HISTORY_STEP_MS,
+    CoordinatedGroups, FindUnread, GroupDetails, GroupLag, GroupOverview, GroupPartitionLag, LAG_HISTORY_STEP_MS,
     LagTrend, RECENT_REBALANCES_MS, UnreadRecords,
 };
 use ottla_base::env::Env;
@@ -152,7 +152,7 @@ impl GroupLags {
     }
 
     /// One group, as if there were only the `topics`; `None` if there is no such group.
-    pub async fn inspect(&self, group: &str, topics: NameFilter<'_>) -> Result<Option<GroupFacts>, ErrorCode> {
+    pub async fn inspect(&self, group: &str, topics: NameFilter<'_>) -> Result<Option<GroupDetails>, ErrorCode> {
         let standings = self.groups.send(group, ReadGroupStandings::Of(group.into())).await?;
         let measured = self.measure(standings, topics, &mut LagWaits::new(STEP_TIMEOUT)).await.pop();
         let Some(measured) = measured else { return Ok(None) };
@@ -164,7 +164,7 @@ impl GroupLags {
             end: partition.unread.map(|unread| unread.end),
             lag: partition.lag(now).lag,
         };
-        Ok(Some(GroupFacts {
+        Ok(Some(GroupDetails {
             overview: measured.overview(now),
             partitions: measured.partitions.iter().take(PARTITIONS_SHOWN_MAX).map(shown).collect(),
             partitions_left_out: measured.partitions.len().saturating_sub(PARTITIONS_SHOWN_MAX),

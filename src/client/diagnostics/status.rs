@@ -15,7 +15,7 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::Destination;
-use ottla_admin::nodes::{ClusterSurvey, DiskFacts, NodeStatusRequest, SurveyedBroker};
+use ottla_admin::nodes::{ClusterSurvey, DiskStatus, NodeStatusRequest, SurveyedBroker};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 
@@ -63,12 +63,12 @@ impl KafkaClient {
     }
 
     /// None if the broker does not tell.
-    async fn disks_of(&self, node: BrokerId) -> Vec<DiskFacts> {
+    async fn disks_of(&self, node: BrokerId) -> Vec<DiskStatus> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let directories = self.send(Destination::Node(node), 1..=4, &request).await.unwrap_or_default().results;
         let disks = directories.into_iter().map(|directory| {
             let logs = || directory.topics.iter().flat_map(|topic| &topic.partitions);
-            DiskFacts {
+            DiskStatus {
                 path: directory.log_dir.to_string(),
                 is_offline: directory.error_code == ErrorCode::KafkaStorageError.code(),
                 is_full: directory.usable_bytes == 0 && directory.total_bytes > 0,

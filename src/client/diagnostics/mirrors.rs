@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::mirrors::{
-    MirrorFacts, MirrorState, MirroredPartitionFacts, MirroredTopicFacts, MirrorsReport, MirrorsRequest,
+    MirrorDetails, MirrorState, MirroredPartitionStatus, MirroredTopicStatus, MirrorsReport, MirrorsRequest,
 };
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::Offset;
@@ -16,7 +16,7 @@ use ottla_base::ids::Offset;
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterMirrors {
     pub metadata_offset: Offset,
-    pub mirrors: Vec<MirrorFacts>,
+    pub mirrors: Vec<MirrorDetails>,
     pub silent: Vec<SilentNode>,
 }
 
@@ -54,7 +54,7 @@ impl ClusterMirrors {
 }
 
 impl MirrorFigures {
-    pub fn of_partition(partition: &MirroredPartitionFacts) -> MirrorFigures {
+    pub fn of_partition(partition: &MirroredPartitionStatus) -> MirrorFigures {
         let state = partition.state;
         let progress = partition.progress.as_ref();
         if state == MirrorState::Stopped {
@@ -71,7 +71,7 @@ impl MirrorFigures {
     }
 
     /// Of all partitions of these topics: the sums, and the longest time behind. Stopped partitions add no lag.
-    pub fn of_topics<'a>(topics: impl IntoIterator<Item = &'a MirroredTopicFacts>) -> Option<MirrorFigures> {
+    pub fn of_topics<'a>(topics: impl IntoIterator<Item = &'a MirroredTopicStatus>) -> Option<MirrorFigures> {
         let sum = |one: Option<i64>, other: Option<i64>| Some(one?.saturating_add(other?));
         let partitions = topics.into_iter().flat_map(|topic| &topic.partitions);
         partitions.map(MirrorFigures::of_partition).reduce(|one, other| MirrorFigures {
@@ -85,7 +85,7 @@ impl MirrorFigures {
 }
 
 /// Adds what only the `other` broker knows.
-fn complete(mirror: &mut MirrorFacts, other: MirrorFacts) {
+fn complete(mirror: &mut MirrorDetails, other: MirrorDetails) {
     mirror.copied_bytes += other.copied_bytes;
     mirror.sync = mirror.sync.take().or(other.sync);
     let mut told: BTreeMap<_, _> = other.topics.into_iter().map(|topic| (topic.name, topic.partitions)).collect();
@@ -105,10 +105,10 @@ mod tests {
     fn report(metadata_offset: Offset, state: MirrorState, lags: [Option<i64>; 2]) -> (i32, MirrorsReport) {
         let partitions = lags.map(|lag| {
             let progress = lag.map(|_| MirrorProgress { lag, ..Default::default() });
-            MirroredPartitionFacts { state, progress, ..Default::default() }
+            MirroredPartitionStatus { state, progress, ..Default::default() }
         });
-        let topics = vec![MirroredTopicFacts { state, partitions: partitions.into(), ..Default::default() }];
-        (0, MirrorsReport { metadata_offset, mirrors: vec![MirrorFacts { topics, ..Default::default() }] })
+        let topics = vec![MirroredTopicStatus { state, partitions: partitions.into(), ..Default::default() }];
+        (0, MirrorsReport { metadata_offset, mirrors: vec![MirrorDetails { topics, ..Default::default() }] })
     }
 
     fn state_and_lag(answers: Vec<(i32, MirrorsReport)>) -> (MirrorState, Option<i64>) {
