@@ -123,9 +123,9 @@ impl Client {
     async fn refresh_from(&mut self, node: usize) {
         let Some(answer) = self.ask(node, version::METADATA, requests::all_metadata()).await else { return };
         for (tp, partition) in requests::found(&answer, topic_partitions().chain(ledger_partitions())) {
-            let news = (usize::try_from(partition.leader_id.0 - 1).ok(), partition.leader_epoch);
-            if news.1 >= self.leader_epoch(tp) && self.leaders.insert(tp, news) != Some(news) {
-                note!(self, "{tp:?} is led by {:?} in epoch {}, says {}", news.0, news.1, self.host(node));
+            let changes = (usize::try_from(partition.leader_id.0 - 1).ok(), partition.leader_epoch);
+            if changes.1 >= self.leader_epoch(tp) && self.leaders.insert(tp, changes) != Some(changes) {
+                note!(self, "{tp:?} is led by {:?} in epoch {}, says {}", changes.0, changes.1, self.host(node));
             }
         }
     }

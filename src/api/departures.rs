@@ -18,8 +18,12 @@ pub(crate) struct DepartureWatch {
 
 impl DepartureWatch {
     pub(crate) fn new(ctx: &Context, group: &GroupId, member_id: &MemberId) -> DepartureWatch {
-        let news = MemberStillConnected { group: group.clone(), member_id: member_id.clone() };
-        DepartureWatch { services: Arc::downgrade(&ctx.services), connection: Arc::downgrade(&ctx.connection), news }
+        let changes = MemberStillConnected { group: group.clone(), member_id: member_id.clone() };
+        DepartureWatch {
+            services: Arc::downgrade(&ctx.services),
+            connection: Arc::downgrade(&ctx.connection),
+            news: changes,
+        }
     }
 
     /// The member has left. If its connection stays open, its coordinator is told so.

@@ -22,7 +22,7 @@ pub use self::rounds::{FetchPlan, FetchReader, changed_streamed, stream_records}
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::sabotage;
-use ottla_partitions::{NewsList, NewsWatch, PartitionFetch, Read, private_fields};
+use ottla_partitions::{ChangeWatch, NewsList, PartitionFetch, Read, private_fields};
 
 /// Epoch of a request that ends its session and wants none.
 const EPOCH_FINAL: i32 = -1;
@@ -48,7 +48,7 @@ struct CachedPartition {
     /// which clients ignore them: an error, for example.
     known: Option<(Offset, Offset)>,
     /// Puts the partition's place on the session's list of news.
-    watch: Option<Arc<NewsWatch>>,
+    watch: Option<Arc<ChangeWatch>>,
 }
 
 impl CachedPartition {

@@ -111,7 +111,7 @@ pub(super) async fn wait_until(
 ) -> Result<BalancingReport, String> {
     let env = client.env();
     let mut line = ProgressLine::new(command, env.now());
-    let last = balancing::follow(client, is_over, |news| match news {
+    let last = balancing::follow(client, is_over, |changes| match changes {
         Ok(report) => {
             // While something moves, the figures of the obstacles change with every report.
             let obstacles = report.obstacles.iter().filter(|_| report.partitions_left == 0).map(words::obstacle);

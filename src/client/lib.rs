@@ -76,7 +76,7 @@ pub use recent_errors::{take_denial, take_retriable_error};
 pub use retry::{Backoff, RetryPolicy, is_retriable};
 pub use routes::{CoordinatorType, Destination, Routes};
 pub use text::text;
-pub use topic_reader::{FetchedRun, ReadRange, ReaderNews, TopicReader};
+pub use topic_reader::{FetchedRun, ReadRange, ReaderChanges, TopicReader};
 pub use transactions::{TransactionalProducer, end_of_epoch, stable_offset};
 pub use transport::{EncodedRequest, Transport};
 pub use versions::Versions;

@@ -48,7 +48,7 @@ pub struct ReadRange {
 }
 
 /// What a reader has for its caller.
-pub enum ReaderNews {
+pub enum ReaderChanges {
     Records(Vec<FetchedRun>),
     /// A sentence on records that were missed, or on a partition that is waited for.
     Warning(String),
@@ -76,7 +76,7 @@ pub struct TopicReader {
     watch_at: Option<Instant>,
     has_warned: bool,
     /// What the last reply brought, and the caller has not taken yet.
-    news: VecDeque<ReaderNews>,
+    news: VecDeque<ReaderChanges>,
 }
 
 struct ReadPlace {
@@ -153,7 +153,7 @@ impl TopicReader {
 
     /// Waits for news; `None` when every range is read. Only an error that no retry mends is returned. The call may be
     /// dropped at any await.
-    pub async fn news(&mut self) -> Result<Option<ReaderNews>, ClientError> {
+    pub async fn news(&mut self) -> Result<Option<ReaderChanges>, ClientError> {
         loop {
             self.start_requests();
             if !self.news.is_empty() || (self.places.is_empty() && self.growth.is_none()) {
@@ -239,7 +239,7 @@ impl TopicReader {
                     if offset < from && place.range.end.is_some() {
                         return Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why });
                     } else if from > 0 && offset != from {
-                        self.news.push_back(ReaderNews::Warning(format!("{why}; continuing at offset {offset}")));
+                        self.news.push_back(ReaderChanges::Warning(format!("{why}; continuing at offset {offset}")));
                     }
                     place.range.next = offset;
                 }
@@ -253,7 +253,7 @@ impl TopicReader {
                 self.places.remove(&name);
             }
         }
-        self.news.extend((!runs.is_empty()).then_some(ReaderNews::Records(runs)));
+        self.news.extend((!runs.is_empty()).then_some(ReaderChanges::Records(runs)));
         Ok(())
     }
 
@@ -280,7 +280,7 @@ impl TopicReader {
         self.watch_at = Some(now + if is_unled { REPAIR_INTERVAL } else { interval });
         let trouble = self.trouble(WARN_AFTER);
         if !std::mem::replace(&mut self.has_warned, trouble.is_some()) {
-            self.news.extend(trouble.map(|why| ReaderNews::Warning(format!("{why}; retrying"))));
+            self.news.extend(trouble.map(|why| ReaderChanges::Warning(format!("{why}; retrying"))));
         }
         Ok(())
     }
@@ -312,7 +312,8 @@ impl TopicReader {
         } else if is_new {
             self.places.retain(|place, _| place.topic != name || (place.partition as usize) < topic.partitions.len());
             self.places.range_mut(all.clone()).for_each(|(_, place)| *place = ReadPlace::new(ReadRange::ALL));
-            self.news.push_back(ReaderNews::Warning(format!("topic {name} was recreated; reading from the beginning")));
+            self.news
+                .push_back(ReaderChanges::Warning(format!("topic {name} was recreated; reading from the beginning")));
         }
         for partition in &topic.partitions {
             let name = PartitionName::new(name, partition.partition_index);

@@ -7,11 +7,11 @@ pub use ottla_client::{
     FetchedBatches, FetchedRun, GroupConsumer, GroupConsumerSettings, GroupFamily, GroupListing, GroupMembership,
     GroupPosition, IdempotentProducer, KafkaClient, KeptOffset, LATEST, ListChange, MemberDescription,
     NetworkTransport, NewPartitions, PartitionCodes, PartitionDescription, PartitionName, PartitionProducer,
-    PeerFailed, ProducerNumbering, QuorumDescription, QuotaKind, QuotaOwner, QuotaRates, ReadRange, ReaderNews,
-    Refusal, ReplicationHealth, ResetPolicy, RetryPolicy, Routes, SeekTarget, StoredCommit, StoredCommits,
-    TopicDescription, TopicInterest, TopicPlan, TopicReader, TopicSetting, TopicSize, Transport, UserChange,
-    UserDescription, Versions, Visible, connector, is_fault_of_records, is_retriable, partition_of, produce_request,
-    produced_offset, text,
+    PeerFailed, ProducerNumbering, QuorumDescription, QuotaKind, QuotaOwner, QuotaRates, ReadRange,
+    ReaderChanges as ReaderNews, Refusal, ReplicationHealth, ResetPolicy, RetryPolicy, Routes, SeekTarget,
+    StoredCommit, StoredCommits, TopicDescription, TopicInterest, TopicPlan, TopicReader, TopicSetting, TopicSize,
+    Transport, UserChange, UserDescription, Versions, Visible, connector, is_fault_of_records, is_retriable,
+    partition_of, produce_request, produced_offset, text,
 };
 
 pub mod facts {

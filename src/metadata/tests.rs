@@ -155,13 +155,13 @@ async fn validating_changes_nothing() {
 #[tokio::test(start_paused = true)]
 async fn requests_that_wait_together_share_a_round() {
     let metadata = start(&simulated(1), &MemoryStore::new()).await;
-    let mut news = metadata.watch();
-    news.mark_unchanged();
+    let mut changes = metadata.watch();
+    changes.mark_unchanged();
     let names: Vec<String> = (0..100).map(|at| format!("t{at}")).collect();
     let answers = join_all(names.iter().map(|name| create(&metadata, name))).await;
     assert!(answers.iter().all(Result::is_ok));
     assert_eq!(metadata.image().topics.len(), 100);
-    let image = news.borrow_and_update().clone();
+    let image = changes.borrow_and_update().clone();
     assert_eq!(image.topics.len(), 100, "one round, one image");
 
     let lists = ["a", "b", "c"].map(|item| SettingAlteration {

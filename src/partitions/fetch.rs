@@ -185,7 +185,7 @@ impl Fetch {
         loop {
             self.watch(&wait);
             // An update between the last read and the registration would be missed, so check before waiting.
-            if self.has_news()
+            if self.has_changes()
                 && let (reads, true) = self.read(false).await
             {
                 return reads;
@@ -194,7 +194,7 @@ impl Fetch {
             if self.env.timeout(remaining, wait.news()).await.is_none() {
                 return self.read(false).await.0;
             }
-            if (self.has_news() || self.has_lost_partition())
+            if (self.has_changes() || self.has_lost_partition())
                 && let (reads, true) = self.read(false).await
             {
                 return reads;
@@ -235,7 +235,7 @@ impl Fetch {
     pub fn may_be_enough(&self) -> bool {
         self.params.bytes_min <= 1
             || self.partitions.iter().any(|(partition, _)| partition.is_err())
-            || self.has_news()
+            || self.has_changes()
             || self.has_lost_partition()
     }
 
@@ -258,7 +258,7 @@ impl Fetch {
     }
 
     /// True if an answer would now say enough.
-    fn has_news(&self) -> bool {
+    fn has_changes(&self) -> bool {
         self.readable_bytes() >= self.params.bytes_min.max(1)
             || self.hosted().any(|(partition, wanted)| self.is_behind(partition, wanted))
     }
@@ -295,7 +295,7 @@ impl Fetch {
             pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await
         };
         // Waiting is of no use if the records are there, and only the room for them is not.
-        let is_cut_short = || round.bytes > 0 && self.has_left_records(&round) && self.has_news();
+        let is_cut_short = || round.bytes > 0 && self.has_left_records(&round) && self.has_changes();
         let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
         *self.deferred.lock() = round.deferred;
         ((round.reads, memory), is_enough)

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 
-use super::news::NewsWatches;
+use super::changes::ChangeWatches;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 
@@ -141,8 +141,8 @@ pub struct Waiters {
     /// Fetches up to the log end: also woken by appends.
     pub end_fetches: FetchWaits,
     /// Fetch sessions, and those of them that read up to the log end.
-    pub sessions: NewsWatches,
-    pub end_sessions: NewsWatches,
+    pub sessions: ChangeWatches,
+    pub end_sessions: ChangeWatches,
     /// A read has found its records neither in the tail cache nor on disk yet: the next sync is news.
     pub has_read_behind_disk: bool,
 }

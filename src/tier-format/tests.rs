@@ -99,13 +99,13 @@ async fn a_reader_gets_every_batch_once_with_one_request_for_each_part() {
     let runs = Arc::new(upload(&packs, &batches, None).await);
     let log = RemoteLog { start: 0, end: 21, bytes: 0, opened_ms: 0, runs };
     let tier = Tier::new(&Env::real(), packs.clone(), 6 * BLOCK_BYTES);
-    let news = Arc::new(Notify::new());
+    let changes = Arc::new(Notify::new());
     let read = async |from| loop {
-        let told = news.clone();
+        let told = changes.clone();
         let wake: Wake = Arc::new(move || told.notify_one());
         let reading = TierReading { id: ID, log: &log, from, up_to: 21, bytes_max: 1, at_least_one: true, wake };
         match tier.read(&reading) {
-            TierRead::Pending => news.notified().await,
+            TierRead::Pending => changes.notified().await,
             outcome => return outcome,
         }
     };

@@ -85,8 +85,8 @@ async fn repeat<S: Default + Send + 'static>(
 ) {
     let mut state = S::default();
     loop {
-        let news_of = |image: &ClusterImage| (image.orders.latest(), image.tier.owner.other);
-        let seen = news_of(&images.borrow());
+        let changes_of = |image: &ClusterImage| (image.orders.latest(), image.tier.owner.other);
+        let seen = changes_of(&images.borrow());
         let (pause, next) = env.spawn(round(state)).await.unwrap_or_else(|failure| {
             if failure.is_panic() {
                 tracing::error!(%failure, "a tiered storage task failed, restarting it");
@@ -94,12 +94,12 @@ async fn repeat<S: Default + Send + 'static>(
             (PAUSE_AFTER_PANIC, S::default())
         });
         state = next;
-        let has_news = async {
-            if images.wait_for(|image| news_of(image) != seen).await.is_err() {
+        let has_changes = async {
+            if images.wait_for(|image| changes_of(image) != seen).await.is_err() {
                 std::future::pending::<()>().await;
             }
         };
-        env.timeout(pause, has_news).await;
+        env.timeout(pause, has_changes).await;
     }
 }
 

@@ -177,11 +177,11 @@ impl Operator {
     }
 
     /// Tells the checker something, after it has seen all that has happened.
-    fn tell(&self, news: impl FnOnce(&mut MoveChecker)) {
+    fn tell(&self, changes: impl FnOnce(&mut MoveChecker)) {
         let cluster = &self.client.cluster;
         let mut checker = cluster.checker.borrow_mut();
         self.client.judge(checker.check_nodes(cluster, false));
-        news(&mut checker.moves);
+        changes(&mut checker.moves);
     }
 }
 

@@ -121,13 +121,13 @@ impl FetchPlan {
             let reads = fetch.run_reserved().await;
             return (fetch, reads);
         };
-        let news = session.lock().news_for(reader);
-        news.note_fetch(now_ms);
+        let changes = session.lock().changes_for(reader);
+        changes.note_fetch(now_ms);
         let deadline = env.now() + params.wait_max;
         let mut is_first = true;
         let mut is_last = params.wait_max.is_zero();
         loop {
-            is_last |= !self.take_news(&mut session.lock(), &news);
+            is_last |= !self.take_changes(&mut session.lock(), &changes);
             let targets = find(&self.wanted);
             session.lock().watch(&self.wanted, &targets);
             let fetch = new_fetch(env, params.clone(), targets, self.streamed);
@@ -140,16 +140,16 @@ impl FetchPlan {
             }
             is_first = false;
             let remaining = deadline.saturating_duration_since(env.now());
-            is_last = remaining.is_zero() || env.timeout(remaining, news.wait()).await.is_none();
+            is_last = remaining.is_zero() || env.timeout(remaining, changes.wait()).await.is_none();
         }
     }
 
     /// Adds the partitions with news to those to visit. False if a newer request of the session has arrived.
-    fn take_news(&mut self, session: &mut FetchSession, news: &NewsList) -> bool {
+    fn take_changes(&mut self, session: &mut FetchSession, changes: &NewsList) -> bool {
         if session.next_epoch != self.next_epoch {
             return false;
         }
-        session.listed.extend(news.take().into_iter().filter(|place| session.order.contains_key(place)));
+        session.listed.extend(changes.take().into_iter().filter(|place| session.order.contains_key(place)));
         if self.is_incremental {
             self.wanted = session.wanted();
         }
@@ -164,25 +164,25 @@ impl FetchPlan {
 
 impl FetchSession {
     /// The list of news for `reader`. For another reader than the last one it is new, and every partition is listed.
-    fn news_for(&mut self, reader: FetchReader) -> Arc<NewsList> {
-        if let Some((_, news)) = self.news.as_ref().filter(|(last, _)| *last == reader) {
-            return news.clone();
+    fn changes_for(&mut self, reader: FetchReader) -> Arc<NewsList> {
+        if let Some((_, changes)) = self.news.as_ref().filter(|(last, _)| *last == reader) {
+            return changes.clone();
         }
         self.order.values_mut().for_each(|cached| cached.end_watch());
         self.listed = self.order.keys().copied().collect();
-        let news = NewsList::new(reader.follower.map(|(id, _)| id));
-        self.news = Some((reader, news.clone()));
-        news
+        let changes = NewsList::new(reader.follower.map(|(id, _)| id));
+        self.news = Some((reader, changes.clone()));
+        changes
     }
 
     /// Watches those of `wanted` that were found and are not watched.
     fn watch(&mut self, wanted: &[(FetchKey, PartitionFetch)], found: &[FetchTarget]) {
-        let Some((reader, news)) = &self.news else { return };
+        let Some((reader, changes)) = &self.news else { return };
         for ((key, _), (partition, _)) in wanted.iter().zip(found) {
             let (Ok(partition), Some(place)) = (partition, self.places.get(key)) else { continue };
             let Some(cached) = self.order.get_mut(place) else { continue };
             if !cached.watch.as_ref().is_some_and(|watch| watch.is_waiting()) {
-                cached.watch = Some(partition.watch_for(news, *place, reader.isolation));
+                cached.watch = Some(partition.watch_for(changes, *place, reader.isolation));
             }
         }
     }

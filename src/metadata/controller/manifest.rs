@@ -89,9 +89,9 @@ impl ControllerRequest for ManifestChange {
             ManifestChange::Notes(notes) => notes.into_iter().map(|(note, it)| note.record(Some(it)).into()).collect(),
             ManifestChange::Tally(counts) => tally(image, counts),
             ManifestChange::Searched(packs) => {
-                let is_news = |(id, job): &(PackId, u32)| image.tier.pack(*id).is_some_and(|it| it.order < *job);
+                let is_changed = |(id, job): &(PackId, u32)| image.tier.pack(*id).is_some_and(|it| it.order < *job);
                 let record = |(id, job)| ClusterRecord::TierIndex(IndexRecord::PackSearched { id, order: job });
-                packs.into_iter().filter(is_news).map(record).collect()
+                packs.into_iter().filter(is_changed).map(record).collect()
             }
             ManifestChange::Index(commit) => commit_index(image, *commit).map_err(refused)?,
             ManifestChange::Standing { before, after, standing } if image.tier.owner == before => {

@@ -520,7 +520,7 @@ mod tests {
         let address = Address { host: "kafka-1".into(), port: 9093 };
         let voters = BTreeMap::from([(voter(1), member())]);
         let leader = Some((BrokerId(1), Some(address)));
-        let news = |payload| PullResponse { leader: leader.clone(), voters: voters.clone(), next_entry: 3, payload };
+        let changes = |payload| PullResponse { leader: leader.clone(), voters: voters.clone(), next_entry: 3, payload };
         vec![
             Err("no".into()),
             Ok(PeerResponse::Append(AppendEntriesResponse::Success)),
@@ -530,8 +530,8 @@ mod tests {
             Ok(PeerResponse::Vote(VoteResponse { vote, vote_granted: true, last_log_id: None })),
             Ok(PeerResponse::Snapshot(vote)),
             Ok(PeerResponse::Transfer(true)),
-            Ok(PeerResponse::Pull(news(PullPayload::Rounds(vec![round()])))),
-            Ok(PeerResponse::Pull(news(PullPayload::Snapshot(Bytes::from_static(b"image"))))),
+            Ok(PeerResponse::Pull(changes(PullPayload::Rounds(vec![round()])))),
+            Ok(PeerResponse::Pull(changes(PullPayload::Snapshot(Bytes::from_static(b"image"))))),
             Ok(PeerResponse::KnowsSender(true)),
             Ok(PeerResponse::Provenance { provenance: recovered(), has_entries: true }),
             Ok(PeerResponse::Change { code: 7, why: "later".into() }),

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::pauses::Pauses;
 use super::session::FetchSessionHandler;
 use super::writes::{FollowerWrites, WriteKind};
-use crate::news::{NewsList, NewsWatch};
+use crate::changes::{ChangeWatch, NewsList};
 use crate::partition::Partition;
 use crate::partition::following::FetchPosition;
 use crate::partition::reading::Isolation;
@@ -25,7 +25,7 @@ struct FollowedPartition {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     /// Its number in the list of news is its index.
-    watch: Option<Arc<NewsWatch>>,
+    watch: Option<Arc<ChangeWatch>>,
 }
 
 /// The fetch positions of one fetcher.

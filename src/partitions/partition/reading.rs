@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::{Core, MirrorMode, Partition};
 use crate::active_producer::ActiveProducer;
-use crate::news::{NewsList, NewsWatch};
+use crate::changes::{ChangeWatch, NewsList};
 use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
@@ -306,7 +306,7 @@ impl Partition {
 
     /// Puts `number` on the list of a fetch session once, with the next news for a reader of this isolation: a change
     /// of the high watermark, the log start, the role or the ISR, or a truncation. Up to the log end, so is an append.
-    pub fn watch_for(&self, list: &Arc<NewsList>, number: u64, isolation: Isolation) -> Arc<NewsWatch> {
+    pub fn watch_for(&self, list: &Arc<NewsList>, number: u64, isolation: Isolation) -> Arc<ChangeWatch> {
         let mut core = self.core.lock();
         core.note_idle_fetches();
         let log_end = core.log.as_ref().map_or(Offset::MAX, |log| log.log_end());
@@ -319,9 +319,9 @@ impl Partition {
     /// beyond its own end is of no use to it.
     pub fn has_news_for(&self, end: Offset, high_watermark: Offset, log_start: Offset) -> bool {
         let core = self.core.lock();
-        let news =
+        let changes =
             |offsets: LogOffsets| offsets.high_watermark.min(end) > high_watermark || core.durable_start > log_start;
-        core.offsets().is_ok_and(news)
+        core.offsets().is_ok_and(changes)
     }
 
     /// Start, stable, committed and end offsets, if `reader` may know them.

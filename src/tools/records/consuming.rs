@@ -20,7 +20,7 @@ use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_client::{
     ClientError, ConsumedRecord, ConsumerReading, FetchedRun, GroupConsumer, GroupConsumerSettings, KafkaClient,
-    ReaderNews, ResetPolicy, TopicInterest, TopicReader, Visible,
+    ReaderChanges, ResetPolicy, TopicInterest, TopicReader, Visible,
 };
 
 /// How long a write may go on after a stop was requested.
@@ -123,14 +123,14 @@ impl Consumption {
         while !self.has_enough() {
             let left =
                 self.timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(self.env.now() - idle_since));
-            let Some(news) = self.stop.unless_made(self.env.timeout(left, reader.news())).await else {
+            let Some(changes) = self.stop.unless_made(self.env.timeout(left, reader.news())).await else {
                 return Ok(ConsumeEnd::Stopped);
             };
-            match news.transpose()? {
+            match changes.transpose()? {
                 None => return reader.shortfall().map_or(Ok(ConsumeEnd::TimedOut), |why| Err(timed_out(&why))),
                 Some(None) => break,
-                Some(Some(ReaderNews::Warning(sentence))) => warn(&sentence),
-                Some(Some(ReaderNews::Records(runs))) => {
+                Some(Some(ReaderChanges::Warning(sentence))) => warn(&sentence),
+                Some(Some(ReaderChanges::Records(runs))) => {
                     if let Some(end) = self.print(move |printer| print_runs(printer, &runs)).await? {
                         return Ok(end);
                     }

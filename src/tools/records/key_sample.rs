@@ -13,7 +13,7 @@ use super::record::ShownRecord;
 use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, ReaderNews, Visible};
+use ottla_client::{KafkaClient, ReaderChanges, Visible};
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 use ottla_security::acl::Operation;
 
@@ -119,9 +119,9 @@ impl KeySample {
             let mut reader = plan.reader_of(client, &[range].into());
             let mut taken = 0;
             while taken < SAMPLED_RECORDS
-                && let Some(news) = reader.news().await?
+                && let Some(changes) = reader.news().await?
             {
-                let ReaderNews::Records(runs) = news else { continue };
+                let ReaderChanges::Records(runs) = changes else { continue };
                 for run in runs {
                     run.visit(|batch, record| {
                         let record = ShownRecord::new(topic, run.source.partition, batch, record);

@@ -7,7 +7,7 @@ use super::position::LogPosition;
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderNews, TopicInterest, TopicReader, Visible};
+use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderChanges, TopicInterest, TopicReader, Visible};
 
 /// The times that stand for the ends of a log.
 const START: WallMillis = -2;
@@ -208,10 +208,10 @@ pub(super) async fn read_all(
     warn: fn(&str),
     mut visit: impl FnMut(&PartitionName, &ShownRecord<'_>),
 ) -> Result<(), String> {
-    while let Some(news) = reader.news().await? {
-        match news {
-            ReaderNews::Warning(sentence) => warn(&sentence),
-            ReaderNews::Records(runs) => {
+    while let Some(changes) = reader.news().await? {
+        match changes {
+            ReaderChanges::Warning(sentence) => warn(&sentence),
+            ReaderChanges::Records(runs) => {
                 for run in runs {
                     run.visit(|batch, record| {
                         visit(&run.source, &ShownRecord::new(&run.source.topic, run.source.partition, batch, record));

@@ -107,7 +107,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
             (tone, sentence) => page.body(banner(tone, &sentence, reasons(&end.0))).show(),
         };
     }
-    let news = stream::unfold((progress, env), move |(mut progress, env)| async move {
+    let changes = stream::unfold((progress, env), move |(mut progress, env)| async move {
         env.sleep(UPDATE_EVERY).await;
         progress.changed().await.ok()?;
         let sent = *progress.borrow_and_update();
@@ -124,7 +124,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
         let (tone, sentence) = outcome(&end, count);
         banner(tone, &sentence, html! { (reasons(&end.0)) p { a href=(back) { "Back to dead-letter topic" } } })
     });
-    Ok(PageAnswer::Updates(news.chain(last).map(|shown| PageUpdate::replace("progress", shown)).boxed()))
+    Ok(PageAnswer::Updates(changes.chain(last).map(|shown| PageUpdate::replace("progress", shown)).boxed()))
 }
 
 /// The plan and the scope of a request whose caller may read the letters and remember what was sent.

@@ -140,7 +140,7 @@ impl ConsumerUpdate<'_> {
             return Err(ErrorCode::IllegalGeneration);
         }
         let is_free = |partition| self.group.own.owners.get(partition).is_none_or(|owner| *owner == request.member_id);
-        let has_news = match progress.state {
+        let has_changes = match progress.state {
             MemberState::Unrevoked => true,
             _ if self.group.assignment_epoch > progress.epoch => true,
             MemberState::Unreleased => {
@@ -150,7 +150,7 @@ impl ConsumerUpdate<'_> {
             MemberState::Stable | MemberState::Unknown => false,
         };
         self.start_session(&request.member_id);
-        if !has_news {
+        if !has_changes {
             return Ok(());
         }
         self.await_rejoin(&request.member_id);

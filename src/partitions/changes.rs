@@ -1,6 +1,6 @@
 //! Which partitions of a fetch session have news, so that a round visits only those.
 //!
-//! A session leaves a [`NewsWatch`] with each of its partitions. With its next news the partition puts the watch's
+//! A session leaves a [`ChangeWatch`] with each of its partitions. With its next news the partition puts the watch's
 //! number on the session's [`NewsList`], and the watch ends. The session leaves a new one before it reads again.
 //!
 //! Invariants: a watch is listed at most once, so a list is bounded by the partitions of its session. The lock of a
@@ -52,7 +52,7 @@ impl NewsList {
 }
 
 /// A fetch session's wait for the next news of one partition.
-pub struct NewsWatch {
+pub struct ChangeWatch {
     list: Arc<NewsList>,
     number: u64,
     /// The partition's log end when the watch began.
@@ -61,7 +61,7 @@ pub struct NewsWatch {
     ended: OnceLock<u64>,
 }
 
-impl NewsWatch {
+impl ChangeWatch {
     /// True until the partition has had news, or the session has ended the watch.
     pub fn is_waiting(&self) -> bool {
         self.ended.get().is_none()
@@ -79,17 +79,17 @@ impl NewsWatch {
 
 /// The watches that sessions have left with one partition.
 #[derive(Default)]
-pub struct NewsWatches(Vec<Arc<NewsWatch>>);
+pub struct ChangeWatches(Vec<Arc<ChangeWatch>>);
 
-impl NewsWatches {
+impl ChangeWatches {
     /// Begins a watch of a partition whose log ends at `log_end`.
-    pub fn add(&mut self, list: &Arc<NewsList>, number: u64, log_end: Offset) -> Arc<NewsWatch> {
+    pub fn add(&mut self, list: &Arc<NewsList>, number: u64, log_end: Offset) -> Arc<ChangeWatch> {
         // An idle partition drops the watches that no session holds any more before its vector grows.
         if self.0.len() == self.0.capacity() {
             self.0.retain(|watch| Arc::strong_count(watch) > 1);
             self.0.reserve(self.0.len());
         }
-        let watch = Arc::new(NewsWatch { list: list.clone(), number, log_end, ended: OnceLock::new() });
+        let watch = Arc::new(ChangeWatch { list: list.clone(), number, log_end, ended: OnceLock::new() });
         self.0.push(watch.clone());
         watch
     }
