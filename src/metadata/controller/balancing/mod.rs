@@ -8,7 +8,7 @@
 //!
 //! `task` drives it, and shares `state` with the questions of brokers. All other files are pure.
 
-mod evening;
+mod equalize;
 mod layout;
 pub(super) mod planner;
 mod presence;

@@ -10,7 +10,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::evening::{EveningReach, even_out};
+use super::equalize::{EqualizerScope, equalize};
 use super::layout::{ClusterLayout, Holding, HostRole, Immobility, PartitionRow};
 use super::requests::Goals;
 use super::usage::ClusterUsage;
@@ -69,8 +69,9 @@ pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePl
     if goals.is_empty() {
         return planner.finish();
     }
-    let reach = |topic| if goals.balance || planner.was_even(topic) { EveningReach::All } else { EveningReach::Moving };
-    let reaches: Vec<EveningReach> = (0..image.topics.len()).map(reach).collect();
+    let reach =
+        |topic| if goals.balance || planner.was_even(topic) { EqualizerScope::All } else { EqualizerScope::Moving };
+    let reaches: Vec<EqualizerScope> = (0..image.topics.len()).map(reach).collect();
     for row in 0..planner.layout.rows.len() {
         planner.place_homeless(row, goals.factor);
     }
@@ -86,9 +87,9 @@ pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePl
         }
         planner.open.clone().into_iter().for_each(|host| planner.relieve(host));
     }
-    planner.even_out(Holding::Replica, &reaches, goals.balance);
+    planner.equalize(Holding::Replica, &reaches, goals.balance);
     (0..planner.layout.rows.len()).for_each(|row| planner.choose_leader(row));
-    planner.even_out(Holding::Leadership, &reaches, goals.balance);
+    planner.equalize(Holding::Leadership, &reaches, goals.balance);
     planner.sabotage();
     planner.finish()
 }
@@ -226,16 +227,16 @@ impl ReplicaPlanner {
     }
 
     /// Evens out each topic and then the totals, first by what moves anyway.
-    fn even_out(&mut self, what: Holding, reaches: &[EveningReach], balance: bool) {
+    fn equalize(&mut self, what: Holding, reaches: &[EqualizerScope], balance: bool) {
         for (topic, reach) in reaches.iter().enumerate() {
-            even_out(&mut self.layout, what, Some(topic), EveningReach::Moving);
-            if *reach == EveningReach::All {
-                even_out(&mut self.layout, what, Some(topic), EveningReach::All);
+            equalize(&mut self.layout, what, Some(topic), EqualizerScope::Moving);
+            if *reach == EqualizerScope::All {
+                equalize(&mut self.layout, what, Some(topic), EqualizerScope::All);
             }
         }
-        even_out(&mut self.layout, what, None, EveningReach::Moving);
+        equalize(&mut self.layout, what, None, EqualizerScope::Moving);
         if balance {
-            even_out(&mut self.layout, what, None, EveningReach::All);
+            equalize(&mut self.layout, what, None, EqualizerScope::All);
         }
     }
 

@@ -11,27 +11,27 @@ use super::layout::{ClusterLayout, Holding, PartitionRow};
 
 /// What may be passed on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EveningReach {
+pub enum EqualizerScope {
     /// What costs no further move: replicas that are copied anyway, and the leaderships of their partitions.
     Moving,
     All,
 }
 
 /// Evens out the holdings of one topic. Without one it evens out the totals, and makes no topic less even.
-pub fn even_out(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>, reach: EveningReach) {
+pub fn equalize(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>, reach: EqualizerScope) {
     let unsettled = layout.open();
-    let mut evening = Evening { layout, what, topic, reach, unsettled, held: Vec::new(), cursors: Vec::new() };
-    if evening.widest_gap().is_none() {
+    let mut equalizer = Equalizer { layout, what, topic, reach, unsettled, held: Vec::new(), cursors: Vec::new() };
+    if equalizer.widest_gap().is_none() {
         return;
     }
-    evening.list_holdings();
-    if evening.held.iter().all(Vec::is_empty) {
+    equalizer.list_holdings();
+    if equalizer.held.iter().all(Vec::is_empty) {
         return;
     }
-    while let Some((from, lower)) = evening.widest_gap() {
-        match lower.iter().find_map(|to| Some((evening.next_to_pass(from, *to)?, *to))) {
-            Some((row, to)) => evening.pass(ChainLink { row, from, to }),
-            None => evening.pass_along_chain(from, &lower),
+    while let Some((from, lower)) = equalizer.widest_gap() {
+        match lower.iter().find_map(|to| Some((equalizer.next_to_pass(from, *to)?, *to))) {
+            Some((row, to)) => equalizer.pass(ChainLink { row, from, to }),
+            None => equalizer.pass_along_chain(from, &lower),
         }
     }
 }
@@ -44,11 +44,11 @@ struct ChainLink {
     to: usize,
 }
 
-struct Evening<'a> {
+struct Equalizer<'a> {
     layout: &'a mut ClusterLayout,
     what: Holding,
     topic: Option<usize>,
-    reach: EveningReach,
+    reach: EqualizerScope,
     unsettled: Vec<usize>,
     /// The rows of each broker, the cheapest first; also those that it has passed on since.
     held: Vec<Vec<usize>>,
@@ -56,7 +56,7 @@ struct Evening<'a> {
     cursors: Vec<u32>,
 }
 
-impl Evening<'_> {
+impl Equalizer<'_> {
     /// The count of a broker, and its total, which decides between equals.
     fn level(&self, host: usize) -> (u32, u32) {
         let total = self.layout.total(self.what, host);
@@ -96,7 +96,7 @@ impl Evening<'_> {
             Holding::Replica => row.now.contains(&host),
             Holding::Leadership => row.now.first() == Some(&host),
         };
-        has && ((self.reach == EveningReach::All && row.is_free()) || is_moving(self.what, row, host))
+        has && ((self.reach == EqualizerScope::All && row.is_free()) || is_moving(self.what, row, host))
     }
 
     /// True if what `from` holds of the partition may go to `to`.
