@@ -23,7 +23,7 @@ use ottla_base::env::Env;
 use ottla_client::{Address, KafkaClient};
 use ottla_config::Sources;
 use ottla_dev::{
-    ContainerAccess, DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess,
+    ContainerAccess, DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicSpec, WatchedProcess,
 };
 use ottla_tools::demo::{DEAD_LETTERS, DemoShop, LAGGING_GROUP, ORDERS, QUEUE_GROUP};
 use ottla_tools::seed::{Seed, SeedTarget, load_seed};
@@ -49,11 +49,11 @@ Examples:
 pub(super) struct DevArgs {
     /// The topics to create at startup.
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_delimiter = ',')]
-    topics: Vec<TopicWish>,
+    topics: Vec<TopicSpec>,
 
     /// A topic to create at startup, as an alternative to the TOPIC argument.
     #[arg(long, alias = "topics", value_delimiter = ',', hide = true)]
-    topic: Vec<TopicWish>,
+    topic: Vec<TopicSpec>,
 
     /// The number of nodes. With 3 or more, topics have three replicas and survive the loss of one node
     /// [default: 1, or the number that --data-dir was created with]
@@ -119,9 +119,9 @@ impl DevArgs {
         };
         seed.warnings.iter().for_each(|warning| warn(warning));
         let mut topics = Vec::new();
-        for wish in self.topics.iter().chain(&self.topic) {
-            if !topics.contains(wish) && !seed.adopt(&wish.name, wish.partitions) {
-                topics.push(wish.clone());
+        for spec in self.topics.iter().chain(&self.topic) {
+            if !topics.contains(spec) && !seed.adopt(&spec.name, spec.partitions) {
+                topics.push(spec.clone());
             }
         }
         let nodes = self.nodes;

@@ -113,8 +113,8 @@ impl UsersArgs {
     }
 
     async fn delete(&self, client: &KafkaClient, name: &str, with_acls: bool, yes: bool) -> Result<(), String> {
-        let bequest = UserRights::read(client, name).await?.bequest;
-        let (removed, kept) = if with_acls { (bequest, Vec::new()) } else { (Vec::new(), bequest) };
+        let inherited_acls = UserRights::read(client, name).await?.inherited_acls;
+        let (removed, kept) = if with_acls { (inherited_acls, Vec::new()) } else { (Vec::new(), inherited_acls) };
         let also = if removed.is_empty() { String::new() } else { format!(" and {}", counted(removed.len(), "ACL")) };
         confirm(&format!("Delete user {name}{also} from {}?", self.client.cluster_name()), yes)?;
         delete_user(client, name, &removed).await?;

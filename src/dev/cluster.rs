@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use crate::node::{NodeEnding, NodeLinks, NodeRun};
-use crate::plan::{DevPlan, TopicWish};
+use crate::plan::{DevPlan, TopicSpec};
 use ottla_api::faults::{FaultEffect, RequestFault, RequestFaults};
 use ottla_api::{Services, in_process_client};
 use ottla_base::env::Env;
@@ -118,36 +118,36 @@ impl DevCluster {
     }
 
     /// Starts all nodes, and creates those of the topics that do not exist.
-    pub(crate) async fn found(&self, topics: &[TopicWish]) -> Result<(), String> {
+    pub(crate) async fn found(&self, topics: &[TopicSpec]) -> Result<(), String> {
         let mut nodes = self.nodes().await;
         nodes.start(None).await?;
         let controller = nodes.controller().await?;
         let image = controller.metadata.image();
-        let is_missing = |wish: &&TopicWish| {
-            let Some(topic) = image.topics.by_name(&wish.name) else { return true };
-            let name = &wish.name;
+        let is_missing = |spec: &&TopicSpec| {
+            let Some(topic) = image.topics.by_name(&spec.name) else { return true };
+            let name = &spec.name;
             let count = topic.partitions.len();
-            if wish.partitions.is_some_and(|wanted| usize::try_from(wanted) != Ok(count)) {
+            if spec.partitions.is_some_and(|wanted| usize::try_from(wanted) != Ok(count)) {
                 tracing::warn!(
                     "topic {name} already exists with a partition count of {count}; the requested count is ignored"
                 );
             }
             false
         };
-        let topics: Vec<TopicWish> = topics.iter().filter(is_missing).cloned().collect();
-        let new = |wish: &TopicWish| NewTopic {
-            name: wish.name.clone(),
-            partitions: wish.partitions.unwrap_or(-1),
+        let topics: Vec<TopicSpec> = topics.iter().filter(is_missing).cloned().collect();
+        let new = |spec: &TopicSpec| NewTopic {
+            name: spec.name.clone(),
+            partitions: spec.partitions.unwrap_or(-1),
             replication_factor: -1,
             ..NewTopic::default()
         };
         let asked =
             controller.metadata.create_topics(topics.iter().map(new).collect(), false, MutationQuota::default());
         let created = self.env.timeout(TIMEOUT, asked).await.ok_or("timed out creating the topics")?;
-        for (wish, created) in
+        for (spec, created) in
             topics.iter().zip(created.map_err(|refused| format!("cannot create the topics: {refused}"))?)
         {
-            created.map_err(|refused| format!("cannot create topic {}: {refused}", wish.name))?;
+            created.map_err(|refused| format!("cannot create topic {}: {refused}", spec.name))?;
         }
         // Else the first consumer waits for it. If the user's settings do not allow it, the log says so.
         let _ = controller.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await;

@@ -30,7 +30,7 @@ use serde::Serialize;
 
 pub use kept::IDENTITY_FILE;
 pub use parent::WatchedProcess;
-pub use plan::{ContainerAccess, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish};
+pub use plan::{ContainerAccess, DevOptions, FAULTS_PORT, NODES_MAX, TopicSpec};
 
 use cluster::DevCluster;
 use directory::ThrowawayDir;

@@ -86,7 +86,7 @@ pub struct DevOptions {
     /// The port of node 1; the other nodes follow it.
     pub port: Option<u16>,
     pub free_ports: bool,
-    pub topics: Vec<TopicWish>,
+    pub topics: Vec<TopicSpec>,
     /// `--config` and `--override`.
     pub sources: Sources,
     pub machine: Machine,
@@ -102,20 +102,20 @@ pub struct ContainerAccess {
 
 /// `NAME` or `NAME:PARTITIONS`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TopicWish {
+pub struct TopicSpec {
     pub name: String,
     pub partitions: Option<i32>,
 }
 
-impl FromStr for TopicWish {
+impl FromStr for TopicSpec {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<TopicWish, String> {
+    fn from_str(text: &str) -> Result<TopicSpec, String> {
         let (name, count) = text.split_once(':').map_or((text, None), |(name, count)| (name, Some(count.trim())));
         check_topic_name(name.trim()).map_err(|why| format!("invalid topic name: {why}"))?;
         let parse =
             |count: &str| count.parse().ok().filter(|count| *count > 0).ok_or("expected NAME or NAME:PARTITIONS");
-        Ok(TopicWish { name: name.trim().to_owned(), partitions: count.map(parse).transpose()? })
+        Ok(TopicSpec { name: name.trim().to_owned(), partitions: count.map(parse).transpose()? })
     }
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct DevPlan {
     pub is_kept: bool,
     /// The settings of the nodes, in the order of their ids.
     pub configs: Vec<Config>,
-    pub topics: Vec<TopicWish>,
+    pub topics: Vec<TopicSpec>,
     pub faults_port: u16,
     /// The ports that `--free-ports` would replace.
     pub default_ports: Vec<u16>,
@@ -378,7 +378,7 @@ mod tests {
 
     #[test]
     fn topics_are_named_with_or_without_their_partitions() {
-        let parsed = |text: &str| text.parse::<TopicWish>().ok().map(|wish| (wish.name, wish.partitions));
+        let parsed = |text: &str| text.parse::<TopicSpec>().ok().map(|spec| (spec.name, spec.partitions));
         assert_eq!(parsed("orders"), Some(("orders".into(), None)));
         assert_eq!(parsed(" orders:12 "), Some(("orders".into(), Some(12))));
         assert_eq!(["", "a b", "a:", "a:0", "a:-1", "a:3:1"].map(parsed), [const { None }; 6]);

@@ -102,14 +102,14 @@ impl ResponsePool {
 
     /// Waits for the share of a fetch with these `min_bytes` and `max_bytes`, and at least for `batch_bytes`.
     pub async fn reserve(&self, batch_bytes: usize, bytes_min: usize, bytes_max: usize) -> Reservation {
-        let wish = Wish::of(batch_bytes, bytes_min, bytes_max);
+        let spec = Wish::of(batch_bytes, bytes_min, bytes_max);
         let granted = {
             let mut state = self.0.lock();
-            if let Some(bytes) = state.take_in_turn(wish) {
+            if let Some(bytes) = state.take_in_turn(spec) {
                 return Reservation { pool: self.clone(), bytes, is_streamed: false };
             }
             let (grant, granted) = oneshot::channel();
-            state.waiting.push_back((wish, grant));
+            state.waiting.push_back((spec, grant));
             granted
         };
         granted.await.expect("the pool answers every fetch that still waits")
@@ -157,7 +157,7 @@ impl Reservation {
             state.large_batch_bytes = bytes.min(state.size / 8).min(SHARE_BYTES_MAX);
             // Fetches that wait keep the pool full, so a quarter more is allowed: it saves most second reads. It must
             // not starve a fetch that waits for a large batch.
-            let is_fair = state.waiting.front().is_none_or(|(wish, _)| wish.needed <= state.size / 4);
+            let is_fair = state.waiting.front().is_none_or(|(spec, _)| spec.needed <= state.size / 4);
             let others = state.used - self.bytes;
             if others > 0 && !(is_fair && others + bytes <= state.size + state.size / 4) {
                 return false;
@@ -244,8 +244,8 @@ impl Wish {
 }
 
 impl PoolState {
-    fn take_in_turn(&mut self, wish: Wish) -> Option<usize> {
-        if self.waiting.is_empty() || wish.most <= SMALL_BYTES { self.take(wish) } else { None }
+    fn take_in_turn(&mut self, spec: Wish) -> Option<usize> {
+        if self.waiting.is_empty() || spec.most <= SMALL_BYTES { self.take(spec) } else { None }
     }
 
     fn take_for_next(&mut self) -> Option<(usize, oneshot::Sender<Reservation>)> {
@@ -254,19 +254,19 @@ impl PoolState {
         self.waiting.pop_front().map(|(_, grant)| (bytes, grant))
     }
 
-    fn take(&mut self, wish: Wish) -> Option<usize> {
+    fn take(&mut self, spec: Wish) -> Option<usize> {
         let size = self.size - self.streamed.min(self.size / 2);
         let free = size.saturating_sub(self.used);
         // A reservation that is too small for the first batch costs a second read.
-        let needed = wish.needed.max(self.large_batch_bytes.min(wish.most));
+        let needed = spec.needed.max(self.large_batch_bytes.min(spec.most));
         // A batch that is larger than the pool cannot wait for it to be empty: small reservations never pause.
-        if wish.most > SMALL_BYTES && free < needed.min(size / 4 * 3) {
+        if spec.most > SMALL_BYTES && free < needed.min(size / 4 * 3) {
             return None;
         }
         let share = (self.size / 2).min(SHARED_BYTES_MAX) / (self.holders + self.waiting.len() + 1);
         // Not from the last eighth, because a stalled client holds on to a share that its socket cannot buffer.
         let share = if free > self.size / 8 { share.max(SHARE_BYTES_EFFICIENT) } else { share };
-        let bytes = share.min(SHARE_BYTES_MAX).max(wish.preferred).min(free / 2).clamp(needed, wish.most);
+        let bytes = share.min(SHARE_BYTES_MAX).max(spec.preferred).min(free / 2).clamp(needed, spec.most);
         self.large_batch_bytes -= self.large_batch_bytes.div_ceil(256);
         self.change(0, bytes);
         Some(bytes)

@@ -23,7 +23,7 @@ pub(super) const REST: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(core: Arc<ConsumerCore>) {
     loop {
-        core.hunger.notified().await;
+        core.fetch_needed.notified().await;
         let unlocated = due(&core, |cursor| !matches!(cursor.position, CursorPosition::At(_)));
         if !unlocated.is_empty() && !std::mem::replace(&mut core.state.lock().is_locating, true) {
             core.env().spawn(locate(Arc::clone(&core), unlocated));

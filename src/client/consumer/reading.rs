@@ -99,7 +99,7 @@ impl<'a> ConsumerReading<'a> {
             if has_records && (state.is_paused() || state.failure.is_some()) {
                 return Some(Ok(false));
             }
-            core.hunger.notify_one();
+            core.fetch_needed.notify_one();
             state.failure.take().map(Err)
         };
         loop {
@@ -182,7 +182,7 @@ impl<'a> ConsumerReading<'a> {
             let runs = if state.is_paused() { Vec::new() } else { runs_of(state) };
             state.has_taken |= !runs.is_empty();
             if runs.is_empty() && was_starved && !state.is_paused() {
-                core.hunger.notify_one();
+                core.fetch_needed.notify_one();
                 return None;
             }
             Some(runs)

@@ -65,7 +65,7 @@ pub(super) struct ConsumerCore {
     /// Held during a join and during a commit, so that a commit names the generation that holds.
     pub turn: tokio::sync::Mutex<()>,
     /// Tells the task that starts fetches that a read waits.
-    pub hunger: Notify,
+    pub fetch_needed: Notify,
     changed: Notify,
 }
 
@@ -174,8 +174,8 @@ impl ConsumerCore {
     pub fn new(for_group: KafkaClient, for_records: KafkaClient, settings: GroupConsumerSettings) -> ConsumerCore {
         let [for_group, for_records] =
             [for_group, for_records].map(|client| client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT));
-        let (state, turn, hunger, changed) = Default::default();
-        ConsumerCore { for_group, for_records, settings, state, turn, hunger, changed }
+        let (state, turn, fetch_needed, changed) = Default::default();
+        ConsumerCore { for_group, for_records, settings, state, turn, fetch_needed, changed }
     }
 
     pub fn env(&self) -> &Env {

@@ -36,7 +36,7 @@ pub struct UserRights {
     /// Its own, those of its roles, and those of `User:*`.
     pub acls: Vec<Acl>,
     /// Its own ACLs, and those that make it a member: what a new user of this name would inherit.
-    pub bequest: Vec<Acl>,
+    pub inherited_acls: Vec<Acl>,
 }
 
 /// Every user that has a password, a role or an ACL, by name. Needs Describe on the cluster.
@@ -77,10 +77,10 @@ impl UserRights {
         let makes_member =
             |acl: &&Acl| RoleMembership::of_acl(&acl.pattern, &acl.rule).is_some_and(|it| it.member == principal);
         let acls = access.acls.iter().filter(applies).cloned().collect();
-        let bequest = access.acls.iter().filter(|acl| is_own(acl) || makes_member(acl)).cloned().collect();
+        let inherited_acls = access.acls.iter().filter(|acl| is_own(acl) || makes_member(acl)).cloned().collect();
         user.own_acls = access.acls.iter().filter(is_own).count();
         user.roles = facts.roles;
-        Ok(UserRights { user, has_authorizer: true, is_super_user: facts.is_super_user, acls, bequest })
+        Ok(UserRights { user, has_authorizer: true, is_super_user: facts.is_super_user, acls, inherited_acls })
     }
 }
 

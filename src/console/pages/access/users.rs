@@ -67,7 +67,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let actions = html! {
         @if may_change {
             a.button href=(user_link(&visit, "password", &user.name)) { "Set password" }
-            @if !user.mechanisms.is_empty() || !rights.bequest.is_empty() {
+            @if !user.mechanisms.is_empty() || !rights.inherited_acls.is_empty() {
                 a.button.danger href=(user_link(&visit, "delete", &user.name)) { "Delete" }
             }
         }
@@ -101,8 +101,8 @@ pub(super) async fn change_password(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn deletion(visit: Visit) -> PageOutcome {
-    let UserRights { user, bequest, .. } = UserRights::read(&visit.client(), named(&visit)?).await?;
-    let memberships = counted(bequest.len() - user.own_acls, "role membership");
+    let UserRights { user, inherited_acls, .. } = UserRights::read(&visit.client(), named(&visit)?).await?;
+    let memberships = counted(inherited_acls.len() - user.own_acls, "role membership");
     let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
     let fields = html! {
         @if user.mechanisms.is_empty() {
@@ -112,7 +112,7 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
             p { "The SCRAM credentials will be deleted. Existing connections stay open until their next \
                 reauthentication." }
         }
-        @if !bequest.is_empty() {
+        @if !inherited_acls.is_empty() {
             (field(&visit, "acls", &also).hint("If you keep these permissions, a user created later with the same name \
                 inherits them.").checkbox())
         }
@@ -126,7 +126,7 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let user = named(&visit)?;
     let client = visit.client();
-    let acls = if visit.flag("acls") { UserRights::read(&client, user).await?.bequest } else { Vec::new() };
+    let acls = if visit.flag("acls") { UserRights::read(&client, user).await?.inherited_acls } else { Vec::new() };
     delete_user(&client, user, &acls).await?;
     PageAnswer::done(visit.link(&["users"]), format!("Deleted user {user}"))
 }
