@@ -298,7 +298,7 @@ const CASES: &[Case] = cases! {
     "DescribeAcls" 2 [] DescribeAclsRequest::default().with_resource_type_filter(1).with_pattern_type_filter(1)
         .with_operation(1).with_permission_type(1);
     "CreateAcls" 2 [] CreateAclsRequest::default().with_creations(vec![acl("able", (TOPIC, "x", READ))]);
-    "DeleteAcls" 2 [] DeleteAclsRequest::default().with_filters(vec![rights_of("able")]);
+    "DeleteAcls" 2 [] DeleteAclsRequest::default().with_filters(vec![permissions_of("able")]);
     "DescribeConfigs" 4 [(TOPIC, OPEN, DESCRIBE_CONFIGS), (CLUSTER, OF_CLUSTER, DESCRIBE_CONFIGS)] {
         let resources = vec![config(2, OPEN), config(2, "missing"), config(4, "1"), config(4, ""), config(32, "g")];
         DescribeConfigsRequest::default().with_resources(resources)
@@ -384,7 +384,7 @@ fn acl(user: &str, (resource_type, name, operation): Right) -> AclCreation {
 }
 
 /// Finds every right of a user.
-fn rights_of(user: &str) -> DeleteAclsFilter {
+fn permissions_of(user: &str) -> DeleteAclsFilter {
     DeleteAclsFilter::default()
         .with_resource_type_filter(1)
         .with_resource_name_filter(None)
@@ -409,12 +409,12 @@ fn await_acls(admin: &mut Client, count: usize) {
 }
 
 /// A broker on which the user `able` has these permissions, and a connection of its super user.
-fn broker_with_rights(rights: &[Right]) -> (Broker, Client) {
+fn broker_with_permissions(permissions: &[Right]) -> (Broker, Client) {
     let broker = Broker::with(&SETTINGS);
     let mut admin = log_in(broker.client(), "admin");
-    let creations = rights.iter().map(|right| acl("able", *right)).collect();
+    let creations = permissions.iter().map(|right| acl("able", *right)).collect();
     admin.call(2, &CreateAclsRequest::default().with_creations(creations));
-    await_acls(&mut admin, rights.len());
+    await_acls(&mut admin, permissions.len());
     (broker, admin)
 }
 
@@ -445,7 +445,7 @@ fn transcript(connect: &dyn Fn() -> Client) -> String {
         assert!(created.results.iter().all(|result| result.error_code == 0), "{}", case.what);
         await_acls(&mut admin, case.rights.len());
         writeln!(text, "    with the right: {}", (case.ask)(&mut log_in(connect(), "able"))).unwrap();
-        admin.call(2, &DeleteAclsRequest::default().with_filters(vec![rights_of("able")]));
+        admin.call(2, &DeleteAclsRequest::default().with_filters(vec![permissions_of("able")]));
         await_acls(&mut admin, 0);
     }
     text
@@ -479,7 +479,7 @@ fn an_empty_topic_name_is_denied_and_a_zero_topic_id_is_unknown() {
 
 #[test]
 fn a_zero_topic_id_is_unknown_to_the_offset_apis() {
-    let (broker, mut admin) = broker_with_rights(&[(GROUP, "g", READ)]);
+    let (broker, mut admin) = broker_with_permissions(&[(GROUP, "g", READ)]);
     admin.coordinator("g");
     let mut client = log_in(broker.client(), "able");
     let mut zero_id = bridge::Aside::new();
@@ -496,7 +496,7 @@ fn a_zero_topic_id_is_unknown_to_the_offset_apis() {
 
 #[test]
 fn the_permission_to_delete_on_the_cluster_covers_every_topic() {
-    let (broker, mut admin) = broker_with_rights(&[(CLUSTER, OF_CLUSTER, DELETE)]);
+    let (broker, mut admin) = broker_with_permissions(&[(CLUSTER, OF_CLUSTER, DELETE)]);
     let by_name = admin.topic("by-name", 1, &[]);
     let by_id = admin.topic("by-id", 1, &[]);
     let named = |name| DeleteTopicState::default().with_name(Some(name));

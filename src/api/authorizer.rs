@@ -202,15 +202,15 @@ impl Access {
 }
 
 /// What one request is allowed; without an authorizer everything.
-pub struct Rights(pub(super) Option<Access>);
+pub struct Permissions(pub(super) Option<Access>);
 
-impl Rights {
+impl Permissions {
     /// Refuses a topic with which the client may not do what the API requires.
     pub fn authorize_topic(&self, name: &str) -> Result<(), ErrorCode> {
         self.0.as_ref().map_or(Ok(()), |access| access.topic(name))
     }
 
-    /// As [`Rights::authorize_topic`], for a topic that the client has named by its id.
+    /// As [`Permissions::authorize_topic`], for a topic that the client has named by its id.
     pub fn authorize_found_topic(&self, name: &str) -> Result<(), ErrorCode> {
         self.0.as_ref().map_or(Ok(()), |access| access.found_topic(name))
     }

@@ -23,9 +23,9 @@ pub fn describe_groups<Q, D: Send + 'static>(
 where
     Q: TypedRequest<GroupShard, Answer = Result<D, ApiError>>,
 {
-    let rights = ctx.rights();
+    let permissions = ctx.rights();
     let outcomes = ids.map(|id| {
-        let operations = rights.group_operations(with_operations, &id);
+        let operations = permissions.group_operations(with_operations, &id);
         let answer = ctx.services.groups.send(&id, describe(id.clone()));
         async move {
             let outcome = match answer.await {

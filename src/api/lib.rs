@@ -58,7 +58,7 @@ mod produce_response;
 pub mod redirects;
 mod refusals;
 mod reply;
-mod request_rights;
+mod request_permissions;
 mod sasl_session;
 mod schema_check;
 mod sent_batch;

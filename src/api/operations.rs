@@ -3,7 +3,7 @@
 //!
 //! Invariant: bit = 1 << operation code. Without an authorizer, a set holds everything that the resource supports.
 
-use crate::authorizer::{Access, Rights};
+use crate::authorizer::{Access, Permissions};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The value of the field when the caller did not ask.
@@ -21,7 +21,7 @@ const fn bits(operations: &[Operation]) -> i32 {
     }
 }
 
-impl Rights {
+impl Permissions {
     /// The operations that the client may do on a resource.
     pub fn allowed_operations(&self, resource_type: ResourceType, name: &str) -> i32 {
         let Some(access) = &self.0 else { return every(resource_type) };

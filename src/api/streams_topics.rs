@@ -14,9 +14,9 @@ impl Context {
     /// Creates the topics that the client may create, and returns what is to be added to the reason why the application
     /// does not run yet.
     pub async fn create_streams_topics(&self, missing: &[InternalTopicValue]) -> String {
-        let rights = self.rights();
+        let permissions = self.rights();
         let denied: Vec<&str> =
-            missing.iter().map(|topic| &*topic.name).filter(|name| !rights.may_create_topic(name)).collect();
+            missing.iter().map(|topic| &*topic.name).filter(|name| !permissions.may_create_topic(name)).collect();
         if !denied.is_empty() {
             return format!("; Unauthorized to CREATE on topics {}.", denied.join(", "));
         }

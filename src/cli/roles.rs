@@ -204,12 +204,12 @@ impl RolesArgs {
             return print_table(&["PRESET", "ALIASES", "DESCRIPTION"], PRESETS.iter().map(row));
         }
         let described = PRESETS.iter().map(|preset| {
-            let rights = preset.rights().map(|(resource_type, operations)| {
+            let permissions = preset.rights().map(|(resource_type, operations)| {
                 (resource_type.name(), Vec::from_iter(operations.iter().map(|operation| operation.name())))
             });
             json!({
                 "name": preset.name, "aliases": preset.aliases, "summary": preset.summary,
-                "cluster_wide": preset.is_cluster_wide(), "operations": Value::from_iter(rights),
+                "cluster_wide": preset.is_cluster_wide(), "operations": Value::from_iter(permissions),
             })
         });
         print_json(&Vec::from_iter(described));

@@ -14,7 +14,7 @@ use super::{print_error, print_line};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
 use ottla_security::Secret;
-use ottla_tools::access::{AclRecord, UserOverview, UserRights, delete_user, list_users, set_password};
+use ottla_tools::access::{AclRecord, UserOverview, UserPermissions, delete_user, list_users, set_password};
 
 /// Manage SCRAM users and passwords, and show any user's permissions.
 ///
@@ -86,7 +86,9 @@ impl UsersArgs {
             let client = self.client.connect(&env).await?;
             match &self.action {
                 None | Some(UsersAction::List) => self.print_list(&list_users(&client).await?),
-                Some(UsersAction::Describe { user }) => self.print_rights(&UserRights::read(&client, user).await?),
+                Some(UsersAction::Describe { user }) => {
+                    self.print_permissions(&UserPermissions::read(&client, user).await?)
+                }
                 Some(UsersAction::Create(given)) => self.set(&client, given, true).await?,
                 Some(UsersAction::Set(given)) => self.set(&client, given, false).await?,
                 Some(UsersAction::Delete { user, with_acls, yes }) => {
@@ -113,7 +115,7 @@ impl UsersArgs {
     }
 
     async fn delete(&self, client: &KafkaClient, name: &str, with_acls: bool, yes: bool) -> Result<(), String> {
-        let inherited_acls = UserRights::read(client, name).await?.inherited_acls;
+        let inherited_acls = UserPermissions::read(client, name).await?.inherited_acls;
         let (removed, kept) = if with_acls { (inherited_acls, Vec::new()) } else { (Vec::new(), inherited_acls) };
         let also = if removed.is_empty() { String::new() } else { format!(" and {}", counted(removed.len(), "ACL")) };
         confirm(&format!("Delete user {name}{also} from {}?", self.client.cluster_name()), yes)?;
@@ -144,7 +146,7 @@ impl UsersArgs {
         }
     }
 
-    fn print_rights(&self, UserRights { user, has_authorizer, is_super_user, acls, .. }: &UserRights) {
+    fn print_permissions(&self, UserPermissions { user, has_authorizer, is_super_user, acls, .. }: &UserPermissions) {
         if self.json {
             return print_json(&json!({
                 "name": user.name, "mechanisms": user.mechanisms, "roles": user.roles, "super_user": is_super_user,

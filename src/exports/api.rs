@@ -23,7 +23,9 @@ pub mod authentication {
 }
 
 pub mod authorizer {
-    pub use ottla_api::authorizer::{Access, CLUSTER_NAME, Operation, Requirement, ResourceType, Rights};
+    pub use ottla_api::authorizer::{
+        Access, CLUSTER_NAME, Operation, Permissions as Rights, Requirement, ResourceType,
+    };
     pub use ottla_broker::authorizer::{Authorizer, Question, Requester};
 }
 

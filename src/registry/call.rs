@@ -6,12 +6,12 @@ use crate::content::LATEST;
 use crate::errors;
 use crate::record::RawRecord;
 use crate::state::RegistryState;
-use crate::subject::{self, SubjectRights};
+use crate::subject::{self, SubjectPermissions};
 use ottla_web::{Operation, WebError, WebQuery};
 
 /// What a request asks.
 pub(crate) struct RegistryCall {
-    pub rights: SubjectRights,
+    pub rights: SubjectPermissions,
     /// The subject or the scope in its path, as it is kept; empty if there is none.
     pub subject: String,
     /// What the caller has to be allowed on the subject.

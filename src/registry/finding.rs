@@ -9,7 +9,7 @@ use crate::registering::{SchemaRequest, SentSchema, SubjectView};
 use crate::registry::{Freshness, SchemaRegistry};
 use crate::schema_warnings::SchemaWarnings;
 use crate::state::{RegistryState, Stored};
-use crate::subject::{self, SubjectRights};
+use crate::subject::{self, SubjectPermissions};
 use crate::worker::{LinkedSchema, SchemaWorker};
 use crate::{Framed, SchemaRef};
 use ottla_schemas::json::Json;
@@ -54,40 +54,44 @@ pub struct FoundSchema {
 impl SchemaRegistry {
     /// A schema that the caller may read. The errors are those of the registry's routes.
     pub async fn find(&self, caller: &Caller, wanted: WantedSchema<'_>) -> Result<FoundSchema, WebError> {
-        let rights = &SubjectRights(Some(caller.clone()));
+        let permissions = &SubjectPermissions(Some(caller.clone()));
         match wanted {
             WantedSchema::Id { id, subject } => {
                 let subject = subject::normalized(subject);
                 let freshness = self.freshness_of_id(&subject, id);
-                self.found(freshness, |state| find_id(rights, state, (&state.aliased(&subject), id))).await
+                self.found(freshness, |state| find_id(permissions, state, (&state.aliased(&subject), id))).await
             }
             WantedSchema::Guid(guid) => {
-                self.found(Freshness::Any, |state| readable(rights, state.with_guid(guid), SchemaRef::Guid(guid))).await
+                self.found(Freshness::Any, |state| readable(permissions, state.with_guid(guid), SchemaRef::Guid(guid)))
+                    .await
             }
             WantedSchema::Version { subject, version } => {
                 let subject = subject::normalized(subject);
                 let version = version.unwrap_or(LATEST);
-                rights.demand(Operation::Read, &subject)?;
+                permissions.demand(Operation::Read, &subject)?;
                 let freshness = if version == LATEST { Freshness::Needed } else { Freshness::Preferred };
-                self.found(freshness, |state| find_version(rights, state, (&state.aliased(&subject), version), false))
-                    .await
+                self.found(freshness, |state| {
+                    find_version(permissions, state, (&state.aliased(&subject), version), false)
+                })
+                .await
             }
             WantedSchema::Text { subject, schema_type, text } => {
                 self.check_size(text.as_bytes())?;
                 let registry = self.on_behalf_of(caller);
                 let _room = caller.memory().reserve(schema_cost(text.as_bytes())).await?;
-                Box::pin(registry.register(rights.clone(), subject::normalized(subject), bare(schema_type, text))).await
+                Box::pin(registry.register(permissions.clone(), subject::normalized(subject), bare(schema_type, text)))
+                    .await
             }
         }
     }
 
     /// The version that has an id in this very subject.
     pub async fn version_in(&self, caller: &Caller, subject: &str, id: i32) -> Result<FoundSchema, WebError> {
-        let rights = SubjectRights(Some(caller.clone()));
+        let permissions = SubjectPermissions(Some(caller.clone()));
         let subject = subject::normalized(subject);
-        rights.demand(Operation::Read, &subject)?;
+        permissions.demand(Operation::Read, &subject)?;
         self.found(Freshness::Any, |state| {
-            readable(&rights, state.with_id_in(&state.aliased(&subject), id).into_iter(), id)
+            readable(&permissions, state.with_id_in(&state.aliased(&subject), id).into_iter(), id)
         })
         .await
     }
@@ -122,16 +126,17 @@ impl SchemaRegistry {
 
     async fn register(
         &self,
-        rights: SubjectRights,
+        permissions: SubjectPermissions,
         subject: String,
         content: SchemaContent,
     ) -> Result<FoundSchema, WebError> {
-        rights.demand(Operation::Write, &subject)?;
-        let mut sent = SentSchema::new(SchemaRequest { content, ..SchemaRequest::default() }, rights.clone(), false);
+        permissions.demand(Operation::Write, &subject)?;
+        let mut sent =
+            SentSchema::new(SchemaRequest { content, ..SchemaRequest::default() }, permissions.clone(), false);
         let mut warnings = SchemaWarnings::default();
         let decide = move |state: &RegistryState, worker: &mut SchemaWorker| {
             let target = state.aliased(&subject);
-            rights.demand(Operation::Write, &target)?;
+            permissions.demand(Operation::Write, &target)?;
             let decision = sent.register(&SubjectView::new(state, &target), worker)?;
             warnings.log(&decision);
             let RegistryDecision { records, answer } = decision;

@@ -11,7 +11,7 @@ use crate::entry::SchemaEntry;
 use crate::errors;
 use crate::scope::RegistryMode;
 use crate::state::{RegistryState, Stored};
-use crate::subject::{self, ANY_CONTEXT, GLOBAL_CONTEXT, SubjectRights, context_name, context_of};
+use crate::subject::{self, ANY_CONTEXT, GLOBAL_CONTEXT, SubjectPermissions, context_name, context_of};
 use crate::worker::SchemaWorker;
 use ottla_web::{Operation, WebError};
 
@@ -196,26 +196,26 @@ pub(crate) fn contexts(call: &RegistryCall, state: &RegistryState, _: &mut Schem
 
 /// A version of a subject, or else of its namesake in another context.
 pub(crate) fn find_version<'a>(
-    rights: &SubjectRights,
+    permissions: &SubjectPermissions,
     state: &'a RegistryState,
     (subject, version): (&str, i32),
     with_deleted: bool,
 ) -> Result<&'a Stored, WebError> {
     let mut found = state.namesakes(subject).filter_map(|name| state.version(&name, version, with_deleted));
-    let found = found.find(|one| rights.allow(Operation::Read, &one.subject));
+    let found = found.find(|one| permissions.allow(Operation::Read, &one.subject));
     found.ok_or_else(|| missing(state, subject, with_deleted, errors::version_not_found(version)))
 }
 
 /// A version with this id: of `subject`, of a namesake, or else of any subject in its context.
 pub(crate) fn find_id<'a>(
-    rights: &SubjectRights,
+    permissions: &SubjectPermissions,
     state: &'a RegistryState,
     (subject, id): (&str, i32),
 ) -> Result<&'a Stored, WebError> {
     let (context, name) = subject::split(subject);
     let named = state.namesakes(subject).take_while(|_| !name.is_empty()).find_map(|one| state.with_id_in(&one, id));
     let context = named.map_or(context, |one| context_of(&one.subject));
-    readable(rights, named.into_iter().chain(state.with_id(context, id)), id)
+    readable(permissions, named.into_iter().chain(state.with_id(context, id)), id)
 }
 
 /// True if no record that is still to be replayed can change what [`find_id`] has found, but by deleting it.
@@ -226,14 +226,14 @@ pub(crate) fn is_id_settled(state: &RegistryState, subject: &str, id: i32) -> bo
 
 /// The first of some versions with one schema that the caller may read.
 pub(crate) fn readable<'a>(
-    rights: &SubjectRights,
+    permissions: &SubjectPermissions,
     mut holders: impl Iterator<Item = &'a Stored>,
     id: impl std::fmt::Display,
 ) -> Result<&'a Stored, WebError> {
     let first = holders.next().ok_or_else(|| errors::schema_not_found(&id))?;
-    let found = [first].into_iter().chain(holders).find(|one| rights.allow(Operation::Read, &one.subject));
+    let found = [first].into_iter().chain(holders).find(|one| permissions.allow(Operation::Read, &one.subject));
     found.ok_or_else(|| {
-        rights.audit_hidden(Operation::Read, &first.subject);
+        permissions.audit_hidden(Operation::Read, &first.subject);
         WebError::new(
             40301,
             format!(

@@ -20,7 +20,7 @@ use crate::reads::missing;
 use crate::record::{RegistryKey, RegistryValue};
 use crate::scope::{CompatibilityLevel, RegistryMode, ScopeConfig};
 use crate::state::{RegistryState, Stored};
-use crate::subject::{self, SubjectRights, context_of};
+use crate::subject::{self, SubjectPermissions, context_of};
 use crate::worker::{LinkedSchema, SchemaWorker};
 use ottla_schemas::{ComparisonPolicy, ParsedSchema, Strictness};
 use ottla_web::{Operation, WebError};
@@ -46,7 +46,7 @@ pub(crate) struct SchemaRequest {
 /// A request's schema, with the work that was done on it.
 pub(crate) struct SentSchema {
     request: SchemaRequest,
-    rights: SubjectRights,
+    rights: SubjectPermissions,
     normalizes: bool,
     printed: Option<PrintedSchema>,
     /// The earlier schemas that `printed` is compatible with, by the address of their content.
@@ -183,9 +183,9 @@ impl SentSchema {
         Ok(SentSchema::new(request, call.rights.clone(), call.query.flag("normalize")))
     }
 
-    pub(crate) fn new(mut request: SchemaRequest, rights: SubjectRights, normalizes: bool) -> SentSchema {
+    pub(crate) fn new(mut request: SchemaRequest, permissions: SubjectPermissions, normalizes: bool) -> SentSchema {
         request.id = request.id.filter(|id| *id >= 0);
-        SentSchema { request, rights, normalizes, printed: None, passed: BTreeMap::new() }
+        SentSchema { request, rights: permissions, normalizes, printed: None, passed: BTreeMap::new() }
     }
 
     /// Registers the schema, unless the subject has it. The answer is the version.

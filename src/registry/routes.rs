@@ -17,7 +17,7 @@ use crate::registry::Freshness::{self, Any, Needed, Preferred};
 use crate::registry::SchemaRegistry;
 use crate::schema_warnings::SchemaWarnings;
 use crate::state::RegistryState;
-use crate::subject::{self, ANY_CONTEXT, SubjectRights};
+use crate::subject::{self, ANY_CONTEXT, SubjectPermissions};
 use crate::worker::SchemaWorker;
 use crate::{changes, errors, reads};
 use ottla_base::env::BoxFuture;
@@ -111,8 +111,8 @@ impl WebService for SchemaRegistry {
             let context = take_context(&mut request.path)?;
             let (found, parameters) = route(ROUTES, &request)?;
             let content_type = request.accepted(&TYPES)?;
-            let rights = SubjectRights(Some(request.caller.clone()));
-            let mut call = call_of(found, parameters, (context, std::mem::take(&mut request.query)), rights);
+            let permissions = SubjectPermissions(Some(request.caller.clone()));
+            let mut call = call_of(found, parameters, (context, std::mem::take(&mut request.query)), permissions);
             call.demand()?;
             if call.query.all("findTags").any(|tags| !tags.is_empty()) {
                 return Err(WebError::new(
@@ -153,8 +153,8 @@ impl SchemaRegistry {
     ) -> Result<T, WebError> {
         let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
         let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
-        let rights = SubjectRights(Some(caller.clone()));
-        let mut call = call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), rights);
+        let permissions = SubjectPermissions(Some(caller.clone()));
+        let mut call = call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), permissions);
         call.demand()?;
         call.body = body.map(json).unwrap_or_default().into();
         self.check_size(&call.body)?;
@@ -223,21 +223,21 @@ impl SchemaRegistry {
 pub(crate) fn reading_route(
     path: &[&str],
     query: &str,
-    rights: SubjectRights,
+    permissions: SubjectPermissions,
 ) -> Result<(RegistryCall, Answering), WebError> {
     let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
     let (found, parameters) = ottla_web::route_of(ROUTES, "GET", &path)?;
     let (Quick(_, reading) | Slow(_, reading)) = found.handler.1 else {
         return Err(WebError::new(404, "HTTP 404 Not Found"));
     };
-    Ok((call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), rights), reading))
+    Ok((call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), permissions), reading))
 }
 
 /// True if `rights` include the permission that a route demands. Not for the audit log.
-pub(crate) fn is_allowed(method: &str, path: &[&str], rights: SubjectRights) -> bool {
+pub(crate) fn is_allowed(method: &str, path: &[&str], permissions: SubjectPermissions) -> bool {
     let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
     ottla_web::route_of(ROUTES, method, &path).is_ok_and(|(found, parameters)| {
-        let call = call_of(found, parameters, (None, ottla_web::WebQuery::default()), rights);
+        let call = call_of(found, parameters, (None, ottla_web::WebQuery::default()), permissions);
         call.operation.is_none_or(|operation| call.rights.allow(operation, &call.subject))
     })
 }
@@ -278,7 +278,7 @@ fn call_of(
     found: &RegistryRoute,
     mut parameters: Vec<String>,
     (context, mut query): (Option<String>, ottla_web::WebQuery),
-    rights: SubjectRights,
+    permissions: SubjectPermissions,
 ) -> RegistryCall {
     let has_subject = found.path.contains("{subject}");
     let named = if has_subject { parameters.remove(0) } else { String::new() };
@@ -291,7 +291,7 @@ fn call_of(
     let subject = subject::beside(&context.unwrap_or_default(), &named);
     let operation = found.handler.0;
     let parameter = parameters.pop().unwrap_or_default();
-    RegistryCall { rights, subject, operation, parameter, query, body: Bytes::new() }
+    RegistryCall { rights: permissions, subject, operation, parameter, query, body: Bytes::new() }
 }
 
 fn scope(cluster_id: &str) -> serde_json::Value {
@@ -310,7 +310,7 @@ pub(crate) fn answer_at_once(
     let mut path: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
     let context = take_context(&mut path)?;
     let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
-    let mut call = call_of(found, parameters, (context, ottla_web::WebQuery::parse(query)), SubjectRights(None));
+    let mut call = call_of(found, parameters, (context, ottla_web::WebQuery::parse(query)), SubjectPermissions(None));
     call.body = body.to_owned().into();
     match found.handler.1 {
         Fixed(answer) => Ok(RegistryDecision::only(json(&answer("cluster")))),

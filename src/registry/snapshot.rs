@@ -13,7 +13,7 @@ use crate::reads::{find_id, readable};
 use crate::registry::{Freshness, SchemaRegistry};
 use crate::routes::{is_allowed, reading_route};
 use crate::state::RegistryState;
-use crate::subject::{self, SubjectRights};
+use crate::subject::{self, SubjectPermissions};
 use crate::worker::SchemaWorker;
 use ottla_web::{Caller, WebError};
 
@@ -22,7 +22,7 @@ use ottla_web::{Caller, WebError};
 pub struct RegistrySnapshot {
     registry: SchemaRegistry,
     state: Arc<RegistryState>,
-    rights: SubjectRights,
+    rights: SubjectPermissions,
 }
 
 impl SchemaRegistry {
@@ -32,7 +32,7 @@ impl SchemaRegistry {
             return Ok(None);
         }
         let state = self.read(Freshness::Preferred, |state| std::future::ready(Ok(state))).await?;
-        Ok(Some(RegistrySnapshot { registry: self.clone(), state, rights: SubjectRights(Some(caller.clone())) }))
+        Ok(Some(RegistrySnapshot { registry: self.clone(), state, rights: SubjectPermissions(Some(caller.clone())) }))
     }
 
     /// As [`SchemaRegistry::work`], for the steps of work that lasts, such as a search. One such job runs at a time, so
@@ -73,10 +73,10 @@ impl RegistrySnapshot {
     /// The schema that a record names. The subject only picks the context.
     pub fn schema(&self, named: SchemaRef, subject: &str) -> Result<FoundSchema, WebError> {
         let state = &*self.state;
-        let rights = &self.rights;
+        let permissions = &self.rights;
         let found = match named {
-            SchemaRef::Id(id) => find_id(rights, state, (&state.aliased(&subject::normalized(subject)), id)),
-            SchemaRef::Guid(guid) => readable(rights, state.with_guid(guid), named),
+            SchemaRef::Id(id) => find_id(permissions, state, (&state.aliased(&subject::normalized(subject)), id)),
+            SchemaRef::Guid(guid) => readable(permissions, state.with_guid(guid), named),
         };
         FoundSchema::of(state, found?)
     }

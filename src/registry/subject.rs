@@ -70,9 +70,9 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
 
 /// What a caller may do with subjects. Without a caller, as when the broker checks records, everything.
 #[derive(Clone)]
-pub(crate) struct SubjectRights(pub Option<Caller>);
+pub(crate) struct SubjectPermissions(pub Option<Caller>);
 
-impl SubjectRights {
+impl SubjectPermissions {
     /// Whose share of the registry's limits is used.
     pub(crate) fn owner(&self) -> &str {
         self.0.as_ref().map_or("", |caller| caller.owner())

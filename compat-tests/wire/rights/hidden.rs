@@ -13,8 +13,8 @@ use crate::versions::assigned::{beat, streams_beat};
 
 /// A broker with the topics `shown` and `hidden`. The user `able` may read only the first, and the group `g`.
 fn broker_with_topics() -> (Broker, Client, [Topic; 2]) {
-    let rights = [(GROUP, "g", READ), (TRANSACTION, "t", DESCRIBE), (TOPIC, "shown", READ)];
-    let (broker, mut admin) = broker_with_rights(&rights);
+    let permissions = [(GROUP, "g", READ), (TRANSACTION, "t", DESCRIBE), (TOPIC, "shown", READ)];
+    let (broker, mut admin) = broker_with_permissions(&permissions);
     admin.coordinator("g");
     let topics = ["shown", "hidden"].map(|name| admin.topic(name, 1, &[]));
     (broker, admin, topics)

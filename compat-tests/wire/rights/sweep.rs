@@ -132,11 +132,11 @@ fn sweep(connect: &dyn Fn(bool) -> Client) -> String {
     }
     let mut text = String::new();
     let mut granted = 0;
-    for (step, rights) in STEPS {
-        for right in rights {
+    for (step, permissions) in STEPS {
+        for right in permissions {
             admin.call(2, &CreateAclsRequest::default().with_creations(vec![acl("able", *right)]));
         }
-        granted += rights.len();
+        granted += permissions.len();
         await_acls(&mut admin, granted);
         for (api, version) in apis.iter().flat_map(|api| versions(api).into_iter().map(move |version| (api, version))) {
             let mut client = log_in(connect(!api.scope.covers(false)), "able");

@@ -28,12 +28,12 @@ pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> R
         let owners = owners.iter().map(|owner| format!("{}:{}", &*owner.principal_type, &*owner.principal_name));
         owners.collect::<Vec<_>>()
     });
-    let rights = ctx.rights();
+    let permissions = ctx.rights();
     let client = ctx.principal.to_string();
     let may_see = |id: &str, token: &DelegationToken| {
         token.is_known_to(&client)
-            || rights.may(Operation::Describe.on(ResourceType::DelegationToken), id)
-            || rights.may(Operation::DescribeTokens.on(ResourceType::User), &token.owner)
+            || permissions.may(Operation::Describe.on(ResourceType::DelegationToken), id)
+            || permissions.may(Operation::DescribeTokens.on(ResourceType::User), &token.owner)
     };
     let image = ctx.services.metadata.image();
     let asked = image.delegation_tokens.iter();

@@ -31,10 +31,10 @@ pub async fn handle(ctx: &Context, request: DescribeTopicPartitionsRequest) -> R
     let allowed = ctx.services.config.load().broker().max_request_partition_size_limit;
     let limit = usize::try_from(allowed.min(request.response_partition_limit)).unwrap_or(0).max(1);
     let page = Page { image: &image, listener: &ctx.connection.listener, all };
-    let rights = ctx.rights();
+    let permissions = ctx.rights();
     let denial = |name: &str| match all {
-        true => (!rights.may_see_topic(name)).then_some(ErrorCode::TopicAuthorizationFailed),
-        false => rights.authorize_topic(name).err(),
+        true => (!permissions.may_see_topic(name)).then_some(ErrorCode::TopicAuthorizationFailed),
+        false => permissions.authorize_topic(name).err(),
     };
     let denied: Vec<(&str, ErrorCode)> = names.iter().filter_map(|name| Some((*name, denial(name)?))).collect();
     for (name, _) in &denied {
@@ -43,7 +43,7 @@ pub async fn handle(ctx: &Context, request: DescribeTopicPartitionsRequest) -> R
     let mut response = page.response(&names, start, limit);
     for topic in &mut response.topics {
         let name = topic.name.as_ref().map_or("", |name| name.as_str());
-        topic.topic_authorized_operations = rights.allowed_operations(ResourceType::Topic, name);
+        topic.topic_authorized_operations = permissions.allowed_operations(ResourceType::Topic, name);
     }
     if !all {
         let denied = denied.into_iter().filter(|(name, _)| *name >= start.topic);

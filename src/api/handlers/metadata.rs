@@ -44,22 +44,22 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
     };
     let image = ctx.services.metadata.image();
     let listener = &*ctx.connection.listener;
-    let rights = ctx.rights();
+    let permissions = ctx.rights();
     let view = TopicView { image: &image, listener, version };
     let mut failed = Vec::new();
     let mut pending = None;
     let mut topics: Vec<MetadataResponseTopic> = match &asked {
         RequestedTopics::All => {
-            let topics = image.topics.iter().filter(|topic| rights.may_see_topic(&topic.name));
+            let topics = image.topics.iter().filter(|topic| permissions.may_see_topic(&topic.name));
             topics.map(|topic| view.topic(topic)).collect()
         }
         RequestedTopics::Names(names) => {
             let creates = request.allow_auto_topic_creation && creates_topics(ctx);
             let is_missing = |name: &&str| image.topics.by_name(name).is_none();
             let denial = |name: &&str| {
-                let may_not_create = || creates && is_missing(name) && !rights.may_create_topic(name);
+                let may_not_create = || creates && is_missing(name) && !permissions.may_create_topic(name);
                 let of_creation = || may_not_create().then_some(ErrorCode::TopicAuthorizationFailed);
-                rights.authorize_topic(name).err().or_else(of_creation)
+                permissions.authorize_topic(name).err().or_else(of_creation)
             };
             let mut allowed = Vec::new();
             for name in names {
@@ -77,7 +77,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
             let mut topics = Vec::new();
             for id in ids {
                 let topic = image.topics.by_id(*id).ok_or(ErrorCode::UnknownTopicId);
-                match topic.and_then(|topic| rights.authorize_found_topic(&topic.name).map(|()| topic)) {
+                match topic.and_then(|topic| permissions.authorize_found_topic(&topic.name).map(|()| topic)) {
                     Ok(topic) => topics.push(view.topic(topic)),
                     Err(code) => failed.push(refusal(None, *id, code)),
                 }
@@ -88,7 +88,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
     // Topics that do not exist have operations, too: a client may ask whether it could create them.
     for topic in topics.iter_mut().filter(|_| request.include_topic_authorized_operations) {
         let name = topic.name.as_ref().map_or("", |name| name.as_str());
-        topic.topic_authorized_operations = rights.allowed_operations(ResourceType::Topic, name);
+        topic.topic_authorized_operations = permissions.allowed_operations(ResourceType::Topic, name);
     }
     failed.append(&mut topics);
     let controller = endpoints::any_live_broker(&image, &ctx.services.env).map_or(-1, |id| id.0);
@@ -97,7 +97,9 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
         .with_cluster_id(Some(text(&image.cluster_id.to_string())))
         .with_controller_id(WireBrokerId(controller))
         .with_topics(failed)
-        .with_cluster_authorized_operations(rights.cluster_operations(request.include_cluster_authorized_operations));
+        .with_cluster_authorized_operations(
+            permissions.cluster_operations(request.include_cluster_authorized_operations),
+        );
     auto_creation::reply(ctx, response, pending)
 }
 

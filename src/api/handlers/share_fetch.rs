@@ -51,14 +51,14 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     let wait_ms = if is_renewal || partitions.is_empty() { 0 } else { ctx.throttle_fetch(0) };
     let has_fetch = !is_renewal && wait_ms == 0;
     let image = ctx.services.metadata.image();
-    let rights = ctx.rights();
+    let permissions = ctx.rights();
     let targets: Vec<ShareTarget> = partitions
         .into_iter()
         .filter(|_| has_fetch)
         .map(|id| {
             (
                 id,
-                check_partition(&image, &rights, id)
+                check_partition(&image, &permissions, id)
                     .and_then(|()| ctx.services.share_groups.share_partition(&member.group, id, &settings)),
             )
         })

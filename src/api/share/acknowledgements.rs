@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use crate::authorizer::Rights;
+use crate::authorizer::Permissions;
 use crate::context::Context;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -47,9 +47,9 @@ impl Context {
         is_renewal: bool,
     ) -> BoxFuture<'static, AcknowledgedPartitions> {
         let image = self.services.metadata.image();
-        let rights = self.rights();
+        let permissions = self.rights();
         let written = acknowledgements.into_iter().map(|(id, batches)| {
-            let acknowledgements = check_partition(&image, &rights, id).and_then(|()| read(&batches, is_renewal));
+            let acknowledgements = check_partition(&image, &permissions, id).and_then(|()| read(&batches, is_renewal));
             let written = acknowledgements
                 .and_then(|acknowledgements| self.services.share_groups.acknowledge(member, id, &acknowledgements));
             async move {
@@ -64,9 +64,9 @@ impl Context {
 }
 
 /// Refuses a partition that is unknown, or whose topic the member may not read.
-pub fn check_partition(image: &ClusterImage, rights: &Rights, id: TopicIdPartition) -> Result<(), ErrorCode> {
+pub fn check_partition(image: &ClusterImage, permissions: &Permissions, id: TopicIdPartition) -> Result<(), ErrorCode> {
     let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
-    rights.authorize_found_topic(&topic.name)?;
+    permissions.authorize_found_topic(&topic.name)?;
     topic.partition(id.partition).map(drop).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 

@@ -17,4 +17,4 @@ pub use self::error::AccessError;
 pub use self::presets::{PRESETS, RolePreset, RoleScope};
 pub(crate) use self::propagation::becomes_visible;
 pub use self::roles::{ClusterAccess, RoleDescription, member_principal};
-pub use self::users::{UserOverview, UserRights, delete_user, list_users, set_password};
+pub use self::users::{UserOverview, UserPermissions, delete_user, list_users, set_password};

@@ -29,7 +29,7 @@ pub struct UserOverview {
 
 /// What one user may do, apart from the groups that its token may name.
 #[derive(Default, Debug)]
-pub struct UserRights {
+pub struct UserPermissions {
     pub user: UserOverview,
     pub has_authorizer: bool,
     pub is_super_user: bool,
@@ -59,14 +59,14 @@ pub async fn list_users(client: &KafkaClient) -> Result<Vec<UserOverview>, Acces
     Ok(users.into_iter().map(|(name, user)| UserOverview { name, ..user }).collect())
 }
 
-impl UserRights {
+impl UserPermissions {
     /// Answers for every name, because a user may come from a certificate, a token or the settings.
-    pub async fn read(client: &KafkaClient, name: &str) -> Result<UserRights, AccessError> {
+    pub async fn read(client: &KafkaClient, name: &str) -> Result<UserPermissions, AccessError> {
         let principal = format!("{USER}:{name}");
         let mechanisms = credentials(client, name).await?.iter().map(|(mechanism, _)| mechanism.name()).collect();
         let mut user = UserOverview { name: name.to_owned(), mechanisms, ..UserOverview::default() };
         let Some(access) = access_if_any(client, Some(&principal)).await? else {
-            return Ok(UserRights { user, ..UserRights::default() });
+            return Ok(UserPermissions { user, ..UserPermissions::default() });
         };
         let facts = access.facts.unwrap_or_default();
         let is_own = |acl: &&Acl| acl.rule.principal == principal;
@@ -80,7 +80,7 @@ impl UserRights {
         let inherited_acls = access.acls.iter().filter(|acl| is_own(acl) || makes_member(acl)).cloned().collect();
         user.own_acls = access.acls.iter().filter(is_own).count();
         user.roles = facts.roles;
-        Ok(UserRights { user, has_authorizer: true, is_super_user: facts.is_super_user, acls, inherited_acls })
+        Ok(UserPermissions { user, has_authorizer: true, is_super_user: facts.is_super_user, acls, inherited_acls })
     }
 }
 

@@ -3,7 +3,7 @@
 use maud::html;
 
 use super::{
-    authorizer_advice, form_card, form_page, may_change, principal, resource, with_rights, without_authorizer,
+    authorizer_advice, form_card, form_page, may_change, principal, resource, with_permissions, without_authorizer,
 };
 use crate::kit::forms::field;
 use crate::kit::parts::{command, empty, name, properties};
@@ -26,7 +26,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
     let may_change = may_change(&visit);
     let denials = acls.iter().filter(|acl| acl.rule.permission == Permission::Deny).count();
     let table = Listing::new("ACLs", &grants).column("Principal", |grant| principal(&visit, &grant.principal));
-    let table = with_rights(table)
+    let table = with_permissions(table)
         .searched(|grant| {
             let permission = if grant.permission == Permission::Deny { "deny denied" } else { "allow" };
             let resource = resource_phrase(&grant.pattern);
@@ -63,7 +63,7 @@ pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: Console
     let grants = grants_of(&acls);
     let line = format!("ottla acls add --principal User:alice --producer --topic {}", shell_word(topic));
     let table = Listing::new("ACLs", &grants).column("Principal", |grant| principal(visit, &grant.principal));
-    let table = with_rights(table).or_else(empty("No ACLs apply to this topic", command(&line)));
+    let table = with_permissions(table).or_else(empty("No ACLs apply to this topic", command(&line)));
     let new = visit.link(&["acls", "new"]).with("type", ResourceType::Topic.name()).with("name", topic);
     page.summary(html! { "ACLs that apply to this topic by name, prefix or wildcard. Super users need no ACL." })
         .actions(html! { @if may_change(visit) { a.button.primary href=(new) { "Add ACLs" } } })

@@ -85,7 +85,7 @@ fn principal(visit: &Visit, text: &str) -> Markup {
 }
 
 /// The columns that say what a grant allows or denies, and on what.
-fn with_rights<'a>(listing: Listing<'a, AclGrant>) -> Listing<'a, AclGrant> {
+fn with_permissions<'a>(listing: Listing<'a, AclGrant>) -> Listing<'a, AclGrant> {
     listing.column("Resource", |grant| html! { span.prose { (resource(&grant.pattern)) } }).column(
         "Operations",
         |grant| {

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::acls::with_removal;
-use super::{form_card, form_page, may_change, named, principal, role_link, with_rights, without_authorizer};
+use super::{form_card, form_page, may_change, named, principal, role_link, with_permissions, without_authorizer};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, badge, banner, command, empty, name, none};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
@@ -134,7 +134,7 @@ fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageF
     let may_change = may_change(visit);
     let add = visit.link(&["acls", "new"]).with("principal", format!("{ROLE}:{}", role.name));
     let extend = visit.link(&["roles", "new"]).with("role", &role.name).with("extend", "true");
-    let rights = with_removal(with_rights(Listing::titled("Permissions", &grants)), visit)
+    let permissions = with_removal(with_permissions(Listing::titled("Permissions", &grants)), visit)
         .tools(html! {
             @if may_change {
                 a.button.small href=(extend) { "Add preset" }
@@ -147,7 +147,7 @@ fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageF
     Ok(ConsolePage::new(MenuEntry::ROLES, &role.name)
         .summary(html! { (counted(role.members.len(), "member")) ", " (counted(role.acls.len(), "ACL")) })
         .actions(html! { @if may_change { a.button.danger href=(delete) { "Delete" } } })
-        .body(html! { (warnings(access)) (members(visit, role)) (rights) }))
+        .body(html! { (warnings(access)) (members(visit, role)) (permissions) }))
 }
 
 fn members(visit: &Visit, role: &RoleDescription) -> Markup {
@@ -250,8 +250,8 @@ fn confirmation(visit: &Visit, role: &RoleDescription, deed: &str, effect: Marku
         html! { button.primary.danger { (deed) } },
         &back,
     );
-    let rights = with_rights(Listing::titled("Permissions", &grants)).render(visit);
-    ConsolePage::new(MenuEntry::ROLES, deed).below(&role.name, back).body(html! { (form) (rights) }).show()
+    let permissions = with_permissions(Listing::titled("Permissions", &grants)).render(visit);
+    ConsolePage::new(MenuEntry::ROLES, deed).below(&role.name, back).body(html! { (form) (permissions) }).show()
 }
 
 fn warnings(access: &ClusterAccess) -> Markup {

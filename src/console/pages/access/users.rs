@@ -4,14 +4,14 @@
 
 use maud::{Markup, html};
 
-use super::{form_card, form_page, may_change, named, principal, role_link, user_link, with_rights};
+use super::{form_card, form_page, may_change, named, principal, role_link, user_link, with_permissions};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, badge, banner, card, command, empty, name, none, properties};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::Secret;
 use ottla_security::roles::USER;
-use ottla_tools::access::{UserOverview, UserRights, delete_user, grants_of, list_users, set_password};
+use ottla_tools::access::{UserOverview, UserPermissions, delete_user, grants_of, list_users, set_password};
 
 pub(super) async fn list(visit: Visit) -> PageOutcome {
     let users = list_users(&visit.client()).await?;
@@ -39,12 +39,12 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let rights = UserRights::read(&visit.client(), named(&visit)?).await?;
-    let user = &rights.user;
-    let grants = grants_of(&rights.acls);
+    let permissions = UserPermissions::read(&visit.client(), named(&visit)?).await?;
+    let user = &permissions.user;
+    let grants = grants_of(&permissions.acls);
     let may_change = may_change(&visit);
     let add = visit.link(&["acls", "new"]).with("principal", format!("{USER}:{}", user.name));
-    let table = with_rights(Listing::titled("Permissions", &grants))
+    let table = with_permissions(Listing::titled("Permissions", &grants))
         .column("Source", |grant| principal(&visit, &grant.principal))
         .tools(html! { @if may_change { a.button.small href=(add) { "Add ACLs" } } })
         .or_else(empty(
@@ -53,13 +53,13 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         ))
         .render(&visit);
     let body = html! {
-        @if !rights.has_authorizer {
+        @if !permissions.has_authorizer {
             (banner(Tone::Plain, "The cluster has no authorizer, so all clients have full access", html! {}))
-        } @else if rights.is_super_user {
+        } @else if permissions.is_super_user {
             (banner(Tone::Plain, "This user is listed in super.users and has full access", html! {}))
         }
         (card("Details", properties([("SCRAM credentials", mechanisms(user)), ("Roles", roles(&visit, user))])))
-        @if rights.has_authorizer && !rights.is_super_user {
+        @if permissions.has_authorizer && !permissions.is_super_user {
             (table)
             p.muted { "If the user authenticates with a token, the ACLs of the groups listed in the token also apply." }
         }
@@ -67,7 +67,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let actions = html! {
         @if may_change {
             a.button href=(user_link(&visit, "password", &user.name)) { "Set password" }
-            @if !user.mechanisms.is_empty() || !rights.inherited_acls.is_empty() {
+            @if !user.mechanisms.is_empty() || !permissions.inherited_acls.is_empty() {
                 a.button.danger href=(user_link(&visit, "delete", &user.name)) { "Delete" }
             }
         }
@@ -101,7 +101,7 @@ pub(super) async fn change_password(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn deletion(visit: Visit) -> PageOutcome {
-    let UserRights { user, inherited_acls, .. } = UserRights::read(&visit.client(), named(&visit)?).await?;
+    let UserPermissions { user, inherited_acls, .. } = UserPermissions::read(&visit.client(), named(&visit)?).await?;
     let memberships = counted(inherited_acls.len() - user.own_acls, "role membership");
     let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
     let fields = html! {
@@ -126,7 +126,7 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let user = named(&visit)?;
     let client = visit.client();
-    let acls = if visit.flag("acls") { UserRights::read(&client, user).await?.inherited_acls } else { Vec::new() };
+    let acls = if visit.flag("acls") { UserPermissions::read(&client, user).await?.inherited_acls } else { Vec::new() };
     delete_user(&client, user, &acls).await?;
     PageAnswer::done(visit.link(&["users"]), format!("Deleted user {user}"))
 }

@@ -21,7 +21,7 @@ use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient,
 use ottla_offline::RetentionSettings;
 use ottla_security::acl::AclFilter;
 use retention::ExpiringLogs;
-use rules::{DENIED, EXCLUDED, FENCES, HOSTED_RIGHTS};
+use rules::{DENIED, EXCLUDED, FENCES, HOSTED_PERMISSIONS};
 use transactions::TransactionEvidence;
 
 pub use report::{CopyRate, MoveFinding, MoveReport};
@@ -51,7 +51,7 @@ pub async fn run(
     let cluster_id = inventory.cluster.id.clone();
     let brokers = inventory.cluster.brokers.len();
     let mut report = MoveReport { cluster_id, brokers, topics: inventory.topics.len(), ..MoveReport::default() };
-    let has_authorizer = count_rights(source, scope, &mut report).await;
+    let has_authorizer = count_permissions(source, scope, &mut report).await;
     judge_service(&inventory, &mut report);
 
     let mut target_settings = Vec::new();
@@ -90,20 +90,20 @@ pub async fn run(
 fn judge_service(inventory: &TopicInventory, report: &mut MoveReport) {
     let is_at = |domain| inventory.cluster.brokers.iter().any(|broker| broker.host.ends_with(domain));
     if inventory.cluster.id.starts_with("lkc-") || is_at(".confluent.cloud") {
-        report.find(HOSTED_RIGHTS, "Confluent Cloud role bindings and API keys");
+        report.find(HOSTED_PERMISSIONS, "Confluent Cloud role bindings and API keys");
     }
     if is_at(".servicebus.windows.net") {
-        report.find(HOSTED_RIGHTS, "Azure Event Hubs shared access policies and roles");
+        report.find(HOSTED_PERMISSIONS, "Azure Event Hubs shared access policies and roles");
     }
 }
 
 /// Notes that the source was reached with IAM authentication.
 pub fn note_iam(report: &mut MoveReport) {
-    report.find(HOSTED_RIGHTS, "Amazon MSK IAM policies");
+    report.find(HOSTED_PERMISSIONS, "Amazon MSK IAM policies");
 }
 
 /// Counts ACLs and quotas. False if the source is known to have no authorizer.
-async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
+async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
     match source.describe_quotas().await {
         Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
             report.find(
@@ -122,7 +122,7 @@ async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut
             report.acls = Some(acls.iter().filter(|acl| !is_cluster_fence(acl)).count());
         }
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
-            report.find(HOSTED_RIGHTS, "the source does not support DescribeAcls");
+            report.find(HOSTED_PERMISSIONS, "the source does not support DescribeAcls");
             report.acls = Some(0);
         }
         Err(error) if error.code() == ErrorCode::SecurityDisabled => {

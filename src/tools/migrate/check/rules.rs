@@ -62,7 +62,7 @@ rules! {
         "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, add ottla.encrypt to \
         the mirror's topic.properties.exclude, so that this topic setting is not copied.";
 
-    HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs and are not migrated",
+    HOSTED_PERMISSIONS Task "hosted-permissions" "These permissions are not Kafka ACLs and are not migrated",
         "Create users and ACLs for your applications on the target (`ottla users`, `ottla acls`). If you rely on the \
          hosted service's disk encryption, also set ottla.encrypt on the target.";
     UNCHECKED Task "unchecked" "Some items could not be checked",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::DescribeDelegationTokenRequest;
 use kafka_protocol::protocol::Request;
 
-use crate::authorizer::{Access, Operation, ResourceType, Rights};
+use crate::authorizer::{Access, Operation, Permissions, ResourceType};
 use crate::context::Context;
 use crate::refusals::acls::denied;
 use crate::table;
@@ -44,8 +44,8 @@ impl Context {
     }
 
     /// As [`Context::access`], for handlers that ask about many resources.
-    pub fn rights(&self) -> Rights {
-        Rights(self.access())
+    pub fn rights(&self) -> Permissions {
+        Permissions(self.access())
     }
 
     /// True if the client may do `operation` with a resource. It chooses what an answer shows, so a denial is neither
