@@ -159,9 +159,9 @@ pub struct FetchHow {
     pub leader_epoch: i32,
 }
 
-pub fn fetch(how: FetchHow, asked: &[(Named, i32, i64)]) -> FetchRequest {
+pub fn fetch(how: FetchHow, requested: &[(Named, i32, i64)]) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for (named, index, from) in asked {
+    for (named, index, from) in requested {
         let partition = FetchPartition::default()
             .with_partition(*index)
             .with_fetch_offset(*from)

@@ -193,10 +193,10 @@ fn a_hundred_thousand_partitions_are_read_in_one_request() {
         for timestamp in [-1, -2, -3, 5] {
             let partition =
                 |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
-            let asked = ListOffsetsTopic::default()
+            let requested = ListOffsetsTopic::default()
                 .with_name(topic.wire())
                 .with_partitions((0..count).map(partition).collect());
-            let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
+            let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![requested]);
             let what = format!("list offsets {timestamp} of 100000 {what} partitions");
             let response = beside(&broker, &what, |client| client.call(10, &request));
             let answers = &response.topics[0].partitions;
@@ -210,8 +210,8 @@ fn a_hundred_thousand_partitions_are_read_in_one_request() {
 fn producers_of_a_partition_are_described_once() {
     let broker = Broker::alone(&[]);
     let topic = broker.client().topic("t", 1, &[]);
-    let asked = TopicRequest::default().with_name(topic.wire()).with_partition_indexes(vec![0; NAMES]);
-    let request = DescribeProducersRequest::default().with_topics(vec![asked]);
+    let requested = TopicRequest::default().with_name(topic.wire()).with_partition_indexes(vec![0; NAMES]);
+    let request = DescribeProducersRequest::default().with_topics(vec![requested]);
     let response = beside(&broker, "producers 100000 times", |client| client.call(0, &request));
     let codes: Vec<_> = response.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!((codes.len(), codes[0]), (NAMES, code::NONE));
@@ -230,10 +230,10 @@ fn offsets_of_a_hundred_thousand_partitions_are_committed_or_refused_and_read() 
                 .with_committed_offset(7)
                 .with_committed_metadata(Some(text(metadata)))
         };
-        let asked = OffsetCommitRequestTopic::default()
+        let requested = OffsetCommitRequestTopic::default()
             .with_name(topic.wire())
             .with_partitions(partitions.map(partition).collect());
-        OffsetCommitRequest::default().with_group_id(group_id("g")).with_topics(vec![asked])
+        OffsetCommitRequest::default().with_group_id(group_id("g")).with_topics(vec![requested])
     };
     let codes = |client: &mut Client, request: &OffsetCommitRequest| -> Vec<i16> {
         let response = client.call(8, request);

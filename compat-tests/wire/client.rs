@@ -120,9 +120,9 @@ impl Client {
         self.receive_as::<Q>(Q::KEY)
     }
 
-    fn receive_as<Q: Request>(&mut self, asked: i16) -> Q::Response {
+    fn receive_as<Q: Request>(&mut self, requested: i16) -> Q::Response {
         let InFlight { api_key, version, correlation_id } = self.in_flight.pop_front().expect("a request in flight");
-        assert_eq!(api_key, asked, "the oldest request in flight is another one");
+        assert_eq!(api_key, requested, "the oldest request in flight is another one");
         let name = schema::api_name(api_key).unwrap_or("?");
         let Some(mut frame) = self.read_frame() else { panic!("{name} v{version}: closed instead of answered") };
         let header = ResponseHeader::decode(&mut frame, Q::Response::header_version(version));

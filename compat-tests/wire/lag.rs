@@ -171,8 +171,8 @@ fn the_coordinator_asks_every_leader_and_shows_what_the_asker_may_describe() {
         assert_eq!(alice.group_facts("g").await.unwrap_err().code(), ErrorCode::GroupAuthorizationFailed);
         let refused = alice.group_overviews(Some("other")).await.unwrap_err();
         assert_eq!(refused.code(), ErrorCode::TopicAuthorizationFailed);
-        let question = FindUnread { positions: vec![("t".into(), 0, 0)] };
-        let refused = alice.ask(Destination::Node(BrokerId(1)), &question).await.unwrap_err();
+        let request = FindUnread { positions: vec![("t".into(), 0, 0)] };
+        let refused = alice.ask(Destination::Node(BrokerId(1)), &request).await.unwrap_err();
         assert_eq!(refused.code(), ErrorCode::ClusterAuthorizationFailed);
     });
     brokers.allow_on("bob", DESCRIBE, (GROUP, "g"));

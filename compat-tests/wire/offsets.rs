@@ -60,7 +60,7 @@ fn timestamps_find_the_first_record_that_is_not_older() {
         let batch = Batch { attributes: codec, ..Batch::at(start + 100 * i64::from(codec), &["a", "b", "c"]) };
         client.append(&topic, 0, batch.bytes());
     }
-    for (asked, offset, timestamp) in [
+    for (requested, offset, timestamp) in [
         (0, 0, start),
         (start, 0, start),
         (start + 1, 1, start + 1),
@@ -70,7 +70,7 @@ fn timestamps_find_the_first_record_that_is_not_older() {
         (start + 402, 14, start + 402),
         (start + 403, -1, -1),
     ] {
-        assert_eq!(client.offset_at(&topic, 0, asked), (code::NONE, offset, timestamp), "{}", asked - start);
+        assert_eq!(client.offset_at(&topic, 0, requested), (code::NONE, offset, timestamp), "{}", requested - start);
     }
     assert_eq!(client.offset_at(&topic, 0, -3), (code::NONE, 14, start + 402));
 }

@@ -45,8 +45,8 @@ fn producers_in_disuse_are_forgotten() {
         Broker::with(&[("producer.id.expiration.ms", "1"), ("producer.id.expiration.check.interval.ms", "10")]);
     let mut producer = Producer::new(&broker);
     assert_eq!(producer.send(0, 1), (code::NONE, 0));
-    let asked = TopicRequest::default().with_name(producer.topic.wire()).with_partition_indexes(vec![0]);
-    let describe = DescribeProducersRequest::default().with_topics(vec![asked]);
+    let requested = TopicRequest::default().with_name(producer.topic.wire()).with_partition_indexes(vec![0]);
+    let describe = DescribeProducersRequest::default().with_topics(vec![requested]);
     while !producer.client.call(0, &describe).topics[0].partitions[0].active_producers.is_empty() {}
     assert_eq!(producer.send(0, 1), (code::NONE, 1), "nobody knows that it is sent again");
 }

@@ -36,8 +36,8 @@ pub fn replicas(client: &mut Client, topic: &Topic, partition: i32) -> Vec<Repli
 
 /// Asks for a replica in the directory at `path`; returns the error.
 pub fn move_to(client: &mut Client, topic: &Topic, partition: i32, path: &str) -> i16 {
-    let asked = AlterReplicaLogDirTopic::default().with_name(topic.wire()).with_partitions(vec![partition]);
-    let directory = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![asked]);
+    let requested = AlterReplicaLogDirTopic::default().with_name(topic.wire()).with_partitions(vec![partition]);
+    let directory = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![requested]);
     let answer = client.call(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]));
     answer.results[0].partitions[0].error_code
 }

@@ -27,8 +27,8 @@ fn delete(client: &mut Client, name: &str) {
 fn topics_that_are_asked_for_come_with_the_brokers_defaults() {
     let broker = Broker::with(&[("num.partitions", "3")]);
     let mut client = broker.client();
-    let asked = client.call(9, &creating(&["one", "a b", "two"]));
-    let codes: Vec<i16> = asked.topics.iter().map(|topic| topic.error_code).collect();
+    let requested = client.call(9, &creating(&["one", "a b", "two"]));
+    let codes: Vec<i16> = requested.topics.iter().map(|topic| topic.error_code).collect();
     assert_eq!(codes, [code::UNKNOWN_TOPIC_OR_PARTITION, code::INVALID_TOPIC, code::UNKNOWN_TOPIC_OR_PARTITION]);
     for name in ["one", "two"] {
         while client.describe(name).error_code != code::NONE {}

@@ -12,16 +12,16 @@ pub const ADMIN_API: i16 = 1001;
 pub const INQUIRING_SOFTWARE: &str = "ottla";
 
 /// The largest question and the largest answer.
-pub const QUESTION_BYTES_MAX: usize = 4 << 20;
+pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The body of a request.
-pub fn join_question(name: &str, json: &[u8]) -> Vec<u8> {
+pub fn join_request(name: &str, json: &[u8]) -> Vec<u8> {
     [name.as_bytes(), b"\n", json].concat()
 }
 
 /// The name and the JSON in the body of a request.
-pub fn split_question(body: &[u8]) -> Option<(&str, &[u8])> {
+pub fn split_request(body: &[u8]) -> Option<(&str, &[u8])> {
     let end = body.iter().position(|byte| *byte == b'\n')?;
     Some((std::str::from_utf8(&body[..end]).ok()?, &body[end + 1..]))
 }
@@ -54,8 +54,8 @@ mod tests {
 
     #[test]
     fn bodies_read_back_and_short_ones_do_not() {
-        assert_eq!(split_question(&join_question("clients", b"{\n}")), Some(("clients", &b"{\n}"[..])));
-        assert_eq!((split_question(b"clients"), split_question(b"\xff\n{}")), (None, None));
+        assert_eq!(split_request(&join_request("clients", b"{\n}")), Some(("clients", &b"{\n}"[..])));
+        assert_eq!((split_request(b"clients"), split_request(b"\xff\n{}")), (None, None));
         let head = AnswerHead { throttle_time_ms: 300, error_code: 31 };
         assert_eq!(head.to_bytes(), [0, 0, 1, 44, 0, 31]);
         assert_eq!(AnswerHead::split(&[0, 0, 1, 44, 0, 31, 7]), Some((head, &[7][..])));

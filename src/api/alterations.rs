@@ -36,32 +36,36 @@ pub struct RequestedAlteration<'a> {
 }
 
 /// Makes the changes that are well formed; results in the order of `asked`.
-pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_only: bool) -> Vec<Result<(), ApiError>> {
+pub async fn alter(
+    ctx: &Context,
+    requested: &[RequestedAlteration<'_>],
+    validate_only: bool,
+) -> Vec<Result<(), ApiError>> {
     let image = ctx.services.metadata.image();
-    let repeated = repeated(asked);
+    let repeated = repeated(requested);
     let mut added_bytes = 0;
-    let check = |asked: &RequestedAlteration<'_>| {
-        if repeated.contains(&(asked.kind, asked.name)) {
+    let check = |requested: &RequestedAlteration<'_>| {
+        if repeated.contains(&(requested.kind, requested.name)) {
             return Err(invalid("Each resource must appear at most once."));
         }
-        let changes = read_changes(asked)?;
-        if asked.kind == resource::BROKER_LOGGER {
-            check_loggers_name(asked.name, ctx.services.node)?;
+        let changes = read_changes(requested)?;
+        if requested.kind == resource::BROKER_LOGGER {
+            check_loggers_name(requested.name, ctx.services.node)?;
             // The line comes first, because the change may silence it.
-            ctx.services.loggers.alter(asked.configs, true)?;
+            ctx.services.loggers.alter(requested.configs, true)?;
             let level = |one: &AlterableConfig| format!("{}={}", &*one.name, one.value.as_deref().unwrap_or("unset"));
-            let levels = listed(asked.configs.iter().map(level));
+            let levels = listed(requested.configs.iter().map(level));
             ctx.admin_log().unless(validate_only).note(format_args!("log levels changed: {levels}"));
-            ctx.services.loggers.alter(asked.configs, validate_only)?;
+            ctx.services.loggers.alter(requested.configs, validate_only)?;
             return Ok(None);
         }
-        let alteration = alteration(ctx, &image, asked, changes)?;
+        let alteration = alteration(ctx, &image, requested, changes)?;
         authorize_change(ctx, &alteration)?;
         gated_requests::check_alteration(ctx, &image, &alteration)?;
         admit_settings(ctx, &alteration, &mut added_bytes)?;
         Ok(Some(alteration))
     };
-    let mut checked: Vec<Result<Option<SettingAlteration>, ApiError>> = asked.iter().map(check).collect();
+    let mut checked: Vec<Result<Option<SettingAlteration>, ApiError>> = requested.iter().map(check).collect();
     for checked in &mut checked {
         if let Ok(Some(alteration)) = checked
             && let Err(why) = check_stores(ctx, &image, alteration).await
@@ -69,8 +73,9 @@ pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_on
             *checked = Err(why);
         }
     }
-    let accepted = asked.iter().zip(&checked);
-    let accepted = accepted.filter_map(|(asked, checked)| Some((*asked, checked.as_ref().ok().cloned().flatten()?)));
+    let accepted = requested.iter().zip(&checked);
+    let accepted =
+        accepted.filter_map(|(requested, checked)| Some((*requested, checked.as_ref().ok().cloned().flatten()?)));
     let accepted = accepted.collect();
     let mut outcomes = decide(ctx, accepted, validate_only).await.into_iter();
     let result = |checked: Result<Option<SettingAlteration>, ApiError>| match checked? {
@@ -90,11 +95,11 @@ async fn decide(
     if count == 0 {
         return Vec::new();
     }
-    let (asked, alterations): (Vec<RequestedAlteration<'_>>, Vec<SettingAlteration>) = accepted.into_iter().unzip();
+    let (requested, alterations): (Vec<RequestedAlteration<'_>>, Vec<SettingAlteration>) = accepted.into_iter().unzip();
     let services = &ctx.services;
     loop {
         let elsewhere = !ctx.connection.controller && !services.metadata.is_active();
-        if elsewhere && let Some(outcomes) = forward_alterations(ctx, &asked, validate_only).await {
+        if elsewhere && let Some(outcomes) = forward_alterations(ctx, &requested, validate_only).await {
             return outcomes;
         }
         let timeout_ms = services.config.load().broker().request_timeout_ms;
@@ -118,15 +123,15 @@ async fn decide(
 }
 
 /// Refuses stores of keys and certificates, and login settings, that new connections of this broker could not use.
-async fn check_stores(ctx: &Context, image: &ClusterImage, asked: &SettingAlteration) -> Result<(), ApiError> {
+async fn check_stores(ctx: &Context, image: &ClusterImage, requested: &SettingAlteration) -> Result<(), ApiError> {
     let services = &ctx.services;
-    let is_own = asked.kind == ResourceKind::Broker && !asked.name.is_empty() && !ctx.connection.controller;
+    let is_own = requested.kind == ResourceKind::Broker && !requested.name.is_empty() && !ctx.connection.controller;
     if !is_own || !services.logins.settings.is_used() {
         return Ok(());
     }
-    let current = DynamicScope::Broker.usable(&image.settings.of(ResourceKind::Broker, &asked.name));
+    let current = DynamicScope::Broker.usable(&image.settings.of(ResourceKind::Broker, &requested.name));
     let of_cluster = image.settings.of(ResourceKind::Broker, "");
-    let next = services.config.load().with_dynamic(&of_cluster, &asked.alteration.applied(&current));
+    let next = services.config.load().with_dynamic(&of_cluster, &requested.alteration.applied(&current));
     let security = services.logins.settings.clone();
     let now_ms = services.env.wall_ms();
     let check = move || security.check_renewal(&next, &|path: &str| std::fs::read(path), now_ms);
@@ -134,22 +139,22 @@ async fn check_stores(ctx: &Context, image: &ClusterImage, asked: &SettingAltera
 }
 
 /// The resources that occur more than once.
-fn repeated<'a>(asked: &[RequestedAlteration<'a>]) -> BTreeSet<(i8, &'a str)> {
+fn repeated<'a>(requested: &[RequestedAlteration<'a>]) -> BTreeSet<(i8, &'a str)> {
     let mut seen = BTreeSet::new();
-    asked.iter().map(|asked| (asked.kind, asked.name)).filter(|key| !seen.insert(*key)).collect()
+    requested.iter().map(|requested| (requested.kind, requested.name)).filter(|key| !seen.insert(*key)).collect()
 }
 
 /// The operations on one resource, if they are well formed.
-fn read_changes(asked: &RequestedAlteration<'_>) -> Result<Vec<(String, SettingChange)>, ApiError> {
-    match asked.kind {
-        resource::TOPIC => changes(asked.configs, topic_row),
-        resource::BROKER => broker_changes(asked.configs),
-        resource::CLIENT_METRICS => changes(asked.configs, subscription_row),
-        resource::GROUP => changes(asked.configs, group_row),
+fn read_changes(requested: &RequestedAlteration<'_>) -> Result<Vec<(String, SettingChange)>, ApiError> {
+    match requested.kind {
+        resource::TOPIC => changes(requested.configs, topic_row),
+        resource::BROKER => broker_changes(requested.configs),
+        resource::CLIENT_METRICS => changes(requested.configs, subscription_row),
+        resource::GROUP => changes(requested.configs, group_row),
         // Loggers have their own operations; only the form is checked here.
-        resource::BROKER_LOGGER => check_form(asked.configs).map(|()| Vec::new()),
+        resource::BROKER_LOGGER => check_form(requested.configs).map(|()| Vec::new()),
         kind => {
-            check_form(asked.configs)?;
+            check_form(requested.configs)?;
             Err(invalid(&format!("Unknown resource type {kind}")))
         }
     }
@@ -159,12 +164,12 @@ fn read_changes(asked: &RequestedAlteration<'_>) -> Result<Vec<(String, SettingC
 fn alteration(
     ctx: &Context,
     image: &ClusterImage,
-    asked: &RequestedAlteration<'_>,
+    requested: &RequestedAlteration<'_>,
     changes: Vec<(String, SettingChange)>,
 ) -> Result<SettingAlteration, ApiError> {
-    let name = asked.name;
-    let alteration = if asked.replace { Alteration::Replace(set(changes)) } else { Alteration::Change(changes) };
-    let kind = match asked.kind {
+    let name = requested.name;
+    let alteration = if requested.replace { Alteration::Replace(set(changes)) } else { Alteration::Change(changes) };
+    let kind = match requested.kind {
         resource::TOPIC => {
             check_topic(name)?;
             ResourceKind::Topic
@@ -257,8 +262,8 @@ mod tests {
 
     #[test]
     fn resources_repeat_by_type_and_name() {
-        let asked = |kind, name| RequestedAlteration { kind, name, configs: &[], replace: false };
-        assert_eq!(repeated(&[asked(2, "1"), asked(4, "1"), asked(2, "1")]), BTreeSet::from([(2, "1")]));
+        let requested = |kind, name| RequestedAlteration { kind, name, configs: &[], replace: false };
+        assert_eq!(repeated(&[requested(2, "1"), requested(4, "1"), requested(2, "1")]), BTreeSet::from([(2, "1")]));
     }
 
     #[test]

@@ -337,7 +337,7 @@ impl LoggingIn<'_> {
         let response = match request.api_key {
             METADATA => decode_in::<MetadataRequest>(METADATA, request.version, body)
                 .ok()
-                .and_then(|(asked, _)| encode(request, unknown_topics(asked))),
+                .and_then(|(requested, _)| encode(request, unknown_topics(requested))),
             _ => refusal::refusal(request.api_key, request.version, ErrorCode::IllegalSaslState.code())
                 .and_then(|body| encode(request, Body::from_parts(vec![body]))),
         };

@@ -106,13 +106,13 @@ impl Access {
         if name == JOB_ARCHIVE_TOPIC && resource_type == ResourceType::Topic && !self.may_use_archive(operation) {
             return false;
         }
-        let allows = |question| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, question));
+        let allows = |request| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, request));
         let is_explicit = self.is_audited && concern != Concern::Listed;
         let is_allowed = or_on_cluster.is_some_and(|operation| {
             // As in Kafka, the audit log shows a permission on the cluster, but not its absence.
             let resource_type = ResourceType::Cluster;
-            let question = |is_explicit| Question { operation, resource_type, name: CLUSTER_NAME, is_explicit };
-            allows(question(false)) && (!is_explicit || allows(question(true)))
+            let request = |is_explicit| Question { operation, resource_type, name: CLUSTER_NAME, is_explicit };
+            allows(request(false)) && (!is_explicit || allows(request(true)))
         }) || allows(Question { operation, resource_type, name, is_explicit });
         if !is_allowed && self.keeps_refusals && concern != Concern::Listed {
             self.denied_client().note(required, name, concern == Concern::ById);

@@ -214,8 +214,8 @@ impl Services {
         let requester = Requester { principal, host, request: "Quorum" };
         let operation = Operation::ClusterAction;
         let resource_type = ResourceType::Cluster;
-        let question = Question { operation, resource_type, name: CLUSTER_NAME, is_explicit: true };
-        self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&requester, question))
+        let request = Question { operation, resource_type, name: CLUSTER_NAME, is_explicit: true };
+        self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&requester, request))
     }
 
     /// True if the coordinators of this broker serve groups of KIP-848.
@@ -275,9 +275,9 @@ impl Context {
     pub async fn within<T>(
         &self,
         timeout_ms: i32,
-        asked: impl Future<Output = Result<T, ApiError>>,
+        requested: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
-        let answer = self.services.within(timeout_ms, asked).await;
+        let answer = self.services.within(timeout_ms, requested).await;
         if let (Err(refused), Some(not_controller)) = (&answer, &self.not_controller) {
             not_controller.fetch_or(refused.code == ErrorCode::NotController, Ordering::Relaxed);
         }

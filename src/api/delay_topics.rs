@@ -47,9 +47,11 @@ pub(crate) fn authorize_target(ctx: &Context, topic: &str, target: &str) -> Resu
 
 /// As [`authorize_target`], if an alteration sets a target. It is checked even if it seems unchanged, because this
 /// node's metadata may be behind.
-pub(crate) fn authorize_change(ctx: &Context, asked: &SettingAlteration) -> Result<(), ApiError> {
-    match delay_target(&asked.alteration.applied(&SettingMap::new())).filter(|_| asked.kind == ResourceKind::Topic) {
-        Some(target) => authorize_target(ctx, &asked.name, target),
+pub(crate) fn authorize_change(ctx: &Context, requested: &SettingAlteration) -> Result<(), ApiError> {
+    match delay_target(&requested.alteration.applied(&SettingMap::new()))
+        .filter(|_| requested.kind == ResourceKind::Topic)
+    {
+        Some(target) => authorize_target(ctx, &requested.name, target),
         None => Ok(()),
     }
 }

@@ -26,34 +26,34 @@ type ResultsByResource = BTreeMap<(i8, String), Result<(), ApiError>>;
 /// this node decides.
 pub async fn forward_alterations(
     ctx: &Context,
-    asked: &[RequestedAlteration<'_>],
+    requested: &[RequestedAlteration<'_>],
     validate_only: bool,
 ) -> Option<Vec<Result<(), ApiError>>> {
-    let decided = if asked.iter().any(|asked| asked.replace) {
-        forward_replacements(ctx, asked, validate_only).await
+    let decided = if requested.iter().any(|requested| requested.replace) {
+        forward_replacements(ctx, requested, validate_only).await
     } else {
-        forward_changes(ctx, asked, validate_only).await
+        forward_changes(ctx, requested, validate_only).await
     };
     match decided {
-        Ok(outcomes) => Some(in_order(asked, outcomes?)),
-        Err(why) => Some(vec![Err(why); asked.len()]),
+        Ok(outcomes) => Some(in_order(requested, outcomes?)),
+        Err(why) => Some(vec![Err(why); requested.len()]),
     }
 }
 
 /// Sends an IncrementalAlterConfigs.
 async fn forward_changes(
     ctx: &Context,
-    asked: &[RequestedAlteration<'_>],
+    requested: &[RequestedAlteration<'_>],
     validate_only: bool,
 ) -> Result<Option<ResultsByResource>, ApiError> {
-    let resource = |asked: &RequestedAlteration<'_>| {
+    let resource = |requested: &RequestedAlteration<'_>| {
         AlterConfigsResource::default()
-            .with_resource_type(asked.kind)
-            .with_resource_name(text(asked.name))
-            .with_configs(asked.configs.to_vec())
+            .with_resource_type(requested.kind)
+            .with_resource_name(text(requested.name))
+            .with_configs(requested.configs.to_vec())
     };
     let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(asked.iter().map(resource).collect())
+        .with_resources(requested.iter().map(resource).collect())
         .with_validate_only(validate_only);
     let Some(response) = forward::forward_part(ctx, INCREMENTAL_ALTER_CONFIGS_VERSION, &request).await? else {
         return Ok(None);
@@ -67,7 +67,7 @@ async fn forward_changes(
 /// Sends an AlterConfigs.
 async fn forward_replacements(
     ctx: &Context,
-    asked: &[RequestedAlteration<'_>],
+    requested: &[RequestedAlteration<'_>],
     validate_only: bool,
 ) -> Result<Option<ResultsByResource>, ApiError> {
     let config = |config: &AlterableConfig| {
@@ -75,14 +75,14 @@ async fn forward_replacements(
             .with_name(config.name.clone())
             .with_value(config.value.clone())
     };
-    let resource = |asked: &RequestedAlteration<'_>| {
+    let resource = |requested: &RequestedAlteration<'_>| {
         alter_configs_request::AlterConfigsResource::default()
-            .with_resource_type(asked.kind)
-            .with_resource_name(text(asked.name))
-            .with_configs(asked.configs.iter().map(config).collect())
+            .with_resource_type(requested.kind)
+            .with_resource_name(text(requested.name))
+            .with_configs(requested.configs.iter().map(config).collect())
     };
     let request = AlterConfigsRequest::default()
-        .with_resources(asked.iter().map(resource).collect())
+        .with_resources(requested.iter().map(resource).collect())
         .with_validate_only(validate_only);
     let Some(response) = forward::forward_part(ctx, ALTER_CONFIGS_VERSION, &request).await? else {
         return Ok(None);
@@ -102,12 +102,12 @@ fn result(kind: i8, name: &str, code: i16, message: Option<StrBytes>) -> ((i8, S
     ((kind, name.to_owned()), outcome)
 }
 
-fn in_order(asked: &[RequestedAlteration<'_>], mut outcomes: ResultsByResource) -> Vec<Result<(), ApiError>> {
-    let outcome = |asked: &RequestedAlteration<'_>| {
-        let found = outcomes.remove(&(asked.kind, asked.name.to_owned()));
+fn in_order(requested: &[RequestedAlteration<'_>], mut outcomes: ResultsByResource) -> Vec<Result<(), ApiError>> {
+    let outcome = |requested: &RequestedAlteration<'_>| {
+        let found = outcomes.remove(&(requested.kind, requested.name.to_owned()));
         found.unwrap_or(Err(ErrorCode::UnknownServerError.into()))
     };
-    asked.iter().map(outcome).collect()
+    requested.iter().map(outcome).collect()
 }
 
 #[cfg(test)]
@@ -116,11 +116,11 @@ mod tests {
 
     #[test]
     fn results_belong_to_the_resources_they_name() {
-        let asked = |kind, name| RequestedAlteration { kind, name, configs: &[], replace: false };
+        let requested = |kind, name| RequestedAlteration { kind, name, configs: &[], replace: false };
         let refused = Err(ApiError::new(ErrorCode::InvalidConfig, "no such key"));
         let outcomes =
             ResultsByResource::from([result(4, "2", 40, Some(text("no such key"))), result(2, "t", 0, None)]);
-        let all = in_order(&[asked(2, "t"), asked(4, "2"), asked(4, "")], outcomes);
+        let all = in_order(&[requested(2, "t"), requested(4, "2"), requested(4, "")], outcomes);
         assert_eq!(all, [Ok(()), refused, Err(ErrorCode::UnknownServerError.into())]);
     }
 }

@@ -35,10 +35,18 @@ pub(crate) fn check_acls(ctx: &Context, request: &CreateAclsRequest) -> Result<(
 }
 
 /// Rejects new values of settings that a node does not support, unless the controller will.
-pub(crate) fn check_alteration(ctx: &Context, image: &ClusterImage, asked: &SettingAlteration) -> Result<(), ApiError> {
-    let current = image.settings.of(asked.kind, &asked.name);
-    let changed = asked.alteration.applied(&current).into_iter().filter(|(key, value)| current.get(key) != Some(value));
-    check(ctx, changed.filter_map(|(key, value)| GatedFeature::of_setting(asked.kind, &asked.name, &key, &value)))
+pub(crate) fn check_alteration(
+    ctx: &Context,
+    image: &ClusterImage,
+    requested: &SettingAlteration,
+) -> Result<(), ApiError> {
+    let current = image.settings.of(requested.kind, &requested.name);
+    let changed =
+        requested.alteration.applied(&current).into_iter().filter(|(key, value)| current.get(key) != Some(value));
+    check(
+        ctx,
+        changed.filter_map(|(key, value)| GatedFeature::of_setting(requested.kind, &requested.name, &key, &value)),
+    )
 }
 
 /// A controller with a gate knows the features of level 1. It may not know a later one, and would store its setting.

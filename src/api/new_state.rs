@@ -157,13 +157,18 @@ pub(crate) fn admit_acls(ctx: &Context, acls: &[Acl]) -> Result<(), ApiError> {
 
 /// Rejects the settings of a group that has none if there is no memory for them. `pending` is what the request has
 /// added so far.
-pub(crate) fn admit_settings(ctx: &Context, asked: &SettingAlteration, pending: &mut usize) -> Result<(), ApiError> {
+pub(crate) fn admit_settings(
+    ctx: &Context,
+    requested: &SettingAlteration,
+    pending: &mut usize,
+) -> Result<(), ApiError> {
     let image = ctx.services.metadata.image();
-    let current = image.settings.of(asked.kind, &asked.name);
-    if asked.kind != ResourceKind::Group {
+    let current = image.settings.of(requested.kind, &requested.name);
+    if requested.kind != ResourceKind::Group {
         return Ok(());
     }
-    let [before, after] = [&*current, &asked.alteration.applied(&current)].map(|it| memory_of_group(&asked.name, it));
+    let [before, after] =
+        [&*current, &requested.alteration.applied(&current)].map(|it| memory_of_group(&requested.name, it));
     let more =
         Some(after.saturating_sub(before)).filter(|more| before == 0 || *more > USUAL_METADATA_BYTES).unwrap_or(0);
     admit_to_image(ctx, &image, more, *pending).inspect(|()| *pending += more)

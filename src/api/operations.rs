@@ -31,17 +31,17 @@ impl Permissions {
     }
 
     /// The operations that the client may do on a group, if it asked.
-    pub fn group_operations(&self, asked: bool, group: &str) -> i32 {
-        if asked { self.allowed_operations(ResourceType::Group, group) } else { NOT_ASKED }
+    pub fn group_operations(&self, requested: bool, group: &str) -> i32 {
+        if requested { self.allowed_operations(ResourceType::Group, group) } else { NOT_ASKED }
     }
 
     /// The operations that the client may do on the cluster, if it asked; none if it may not describe the cluster.
-    pub fn cluster_operations(&self, asked: bool) -> i32 {
+    pub fn cluster_operations(&self, requested: bool) -> i32 {
         let may_ask = || {
             let describe = |access: &Access| access.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
             self.0.as_ref().is_none_or(describe)
         };
-        match asked {
+        match requested {
             true if may_ask() => self.allowed_operations(ResourceType::Cluster, CLUSTER_NAME),
             true => 0,
             false => NOT_ASKED,

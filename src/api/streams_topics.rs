@@ -31,12 +31,12 @@ impl Context {
             return String::new();
         }
         let timeout_ms = services.config.load().broker().request_timeout_ms;
-        let asked = self.administer(|services, log| async move {
+        let requested = self.administer(|services, log| async move {
             let outcomes = services.metadata.create_own_topics(topics, MutationQuota::default()).await?;
             log.note_created("created for a streams group", &outcomes);
             Ok(outcomes)
         });
-        let results = match services.within(timeout_ms, asked).await {
+        let results = match services.within(timeout_ms, requested).await {
             Ok(results) => results,
             Err(refused) => vec![Err(refused); claims.len()],
         };

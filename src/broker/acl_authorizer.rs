@@ -39,9 +39,9 @@ impl AclAuthorizer {
         AclAuthorizer { env: env.clone(), metadata, settings, limit }
     }
 
-    fn log(&self, requester: &Requester, question: &Question<'_>, rule: &MatchingRule) {
+    fn log(&self, requester: &Requester, request: &Question<'_>, rule: &MatchingRule) {
         // Lines are only written for a logger that is open.
-        match (question.is_explicit, rule.allows()) {
+        match (request.is_explicit, rule.allows()) {
             (true, false) => {
                 let Some(left_out) = self.limit.admit(self.env.now()) else { return };
                 if left_out > 0 {
@@ -50,10 +50,10 @@ impl AclAuthorizer {
                          ottla.authorizer.log.rate.max"
                     );
                 }
-                tracing::info!("{}", line(requester, question, rule));
+                tracing::info!("{}", line(requester, request, rule));
             }
-            (true, true) => tracing::debug!("{}", line(requester, question, rule)),
-            (false, _) => tracing::trace!("{}", line(requester, question, rule)),
+            (true, true) => tracing::debug!("{}", line(requester, request, rule)),
+            (false, _) => tracing::trace!("{}", line(requester, request, rule)),
         }
     }
 }
@@ -100,17 +100,17 @@ fn is_about(rule: &AclRule, requester: &Requester, acls: &Acls) -> bool {
         && covers(&rule.host, requester.host)
 }
 
-fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, question: &Question<'_>) -> MatchingRule {
+fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, request: &Question<'_>) -> MatchingRule {
     if requester.principal.is_service() || settings.super_users.contains(&requester.principal.to_string()) {
         return MatchingRule::SuperUser;
     }
     let mut allowed = None;
     let mut is_closed = false;
-    for (pattern, rule) in acls.applying_to(question.resource_type, question.name) {
+    for (pattern, rule) in acls.applying_to(request.resource_type, request.name) {
         is_closed = true;
         let holds = match rule.permission {
-            Permission::Allow => allowed.is_none() && rule.operation.implies(question.operation),
-            Permission::Deny => [Operation::All, question.operation].contains(&rule.operation),
+            Permission::Allow => allowed.is_none() && rule.operation.implies(request.operation),
+            Permission::Deny => [Operation::All, request.operation].contains(&rule.operation),
         };
         if holds && is_about(rule, requester, acls) {
             let acl = Acl { pattern: pattern.clone(), rule: rule.clone() };
@@ -160,15 +160,15 @@ fn has_any(acls: &Acls, requester: &Requester, operation: Operation, resource_ty
 }
 
 impl Authorizer for AclAuthorizer {
-    fn authorize(&self, requester: &Requester, question: Question<'_>) -> bool {
+    fn authorize(&self, requester: &Requester, request: Question<'_>) -> bool {
         let image = self.metadata.image();
-        let rule = match decide(&self.settings, &image.acls, requester, &question) {
+        let rule = match decide(&self.settings, &image.acls, requester, &request) {
             MatchingRule::Default { allows: true } if !is_open_by_default(&self.settings, &image, requester) => {
                 MatchingRule::NotLoaded
             }
             rule => rule,
         };
-        self.log(requester, &question, &rule);
+        self.log(requester, &request, &rule);
         rule.allows()
     }
 
@@ -182,21 +182,21 @@ impl Authorizer for AclAuthorizer {
         self.authorize(requester, anywhere) || has_any(&self.metadata.image().acls, requester, operation, resource_type)
     }
 
-    fn matching_acls(&self, requester: &Requester, question: Question<'_>) -> Vec<Acl> {
+    fn matching_acls(&self, requester: &Requester, request: Question<'_>) -> Vec<Acl> {
         let image = self.metadata.image();
         let holds = |rule: &AclRule| match rule.permission {
-            Permission::Allow => rule.operation.implies(question.operation),
-            Permission::Deny => [Operation::All, question.operation].contains(&rule.operation),
+            Permission::Allow => rule.operation.implies(request.operation),
+            Permission::Deny => [Operation::All, request.operation].contains(&rule.operation),
         };
-        let applying = image.acls.applying_to(question.resource_type, question.name);
+        let applying = image.acls.applying_to(request.resource_type, request.name);
         let matching = applying.filter(|(_, rule)| holds(rule) && is_about(rule, requester, &image.acls));
         matching.map(|(pattern, rule)| Acl { pattern: pattern.clone(), rule: rule.clone() }).collect()
     }
 }
 
 /// A line of the audit log.
-fn line(requester: &Requester, question: &Question<'_>, rule: &MatchingRule) -> String {
-    let Question { operation, resource_type, name, .. } = question;
+fn line(requester: &Requester, query: &Question<'_>, rule: &MatchingRule) -> String {
+    let Question { operation, resource_type, name, .. } = query;
     format!(
         "Principal = {} is {} operation = {} from host = {} on resource = {}:LITERAL:{name} for request = {} with \
          resourceRefCount = 1 based on rule {rule}",
@@ -263,18 +263,18 @@ mod tests {
     }
 
     /// The rule for `alice READ foo`.
-    fn rule(acls: &[&str], asked: &str, open: bool) -> MatchingRule {
-        let Acl { pattern, rule } = acl(&format!("ALLOW {asked}"));
+    fn rule(acls: &[&str], requested: &str, open: bool) -> MatchingRule {
+        let Acl { pattern, rule } = acl(&format!("ALLOW {requested}"));
         let operation = rule.operation;
         let resource_type = pattern.resource_type;
-        let question = Question { operation, resource_type, name: &pattern.name, is_explicit: true };
+        let request = Question { operation, resource_type, name: &pattern.name, is_explicit: true };
         let user = rule.principal.strip_prefix("User:").unwrap();
-        decide(&settings(open), &image(acls).acls, &requester(user), &question)
+        decide(&settings(open), &image(acls).acls, &requester(user), &request)
     }
 
     #[track_caller]
-    fn check(acls: &[&str], asked: &str, open: bool, expected: bool) {
-        assert_eq!(rule(acls, asked, open).allows(), expected, "{asked} with {acls:?}");
+    fn check(acls: &[&str], requested: &str, open: bool, expected: bool) {
+        assert_eq!(rule(acls, requested, open).allows(), expected, "{requested} with {acls:?}");
     }
 
     #[test]

@@ -77,8 +77,8 @@ impl TopicCreator {
     /// Has the controller create topics that the caller has claimed, and waits for `request.timeout.ms` at most.
     pub(crate) async fn create(&self, topics: Vec<NewTopic>, quota: MutationQuota) -> CreatedTopics {
         let timeout_ms = self.config.load().broker().request_timeout_ms;
-        let asked = self.metadata.create_own_topics(topics, quota);
-        within(&self.env, &self.metadata, &self.partitions, timeout_ms, asked).await
+        let requested = self.metadata.create_own_topics(topics, quota);
+        within(&self.env, &self.metadata, &self.partitions, timeout_ms, requested).await
     }
 
     /// What `name` looks like when the broker creates it.

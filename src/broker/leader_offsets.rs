@@ -77,13 +77,13 @@ impl LeaderOffsets {
             let asks = by_leader(image, listener, wanted.iter().filter(|id| !state.is_fresh(**id, now)));
             state.begin(connector, asks)
         };
-        let answers = asks.into_iter().map(|(address, client, asked)| {
+        let answers = asks.into_iter().map(|(address, client, requested)| {
             let state = Arc::clone(&self.state);
             env.spawn(async move {
-                let answer = client.send(Destination::Any, VERSION, &request(&asked)).await;
+                let answer = client.send(Destination::Any, VERSION, &request(&requested)).await;
                 let mut state = state.lock();
                 match answer {
-                    Ok(answer) => state.learn(&answer, &asked, now),
+                    Ok(answer) => state.learn(&answer, &requested, now),
                     Err(why) => tracing::debug!(%why, "high watermark request to a partition leader failed"),
                 }
                 if let Some(leader) = state.leaders.get_mut(&address) {
@@ -109,23 +109,23 @@ impl KnownOffsets {
     ) -> Vec<(BrokerAddress, KafkaClient, RequestedPartitions)> {
         self.leaders.retain(|address, leader| leader.is_answering || asks.contains_key(address));
         asks.retain(|address, _| self.leaders.get(address).is_none_or(|leader| !leader.is_answering));
-        let begun = asks.into_iter().map(|(address, asked)| {
+        let begun = asks.into_iter().map(|(address, requested)| {
             let new = || {
                 let client = KafkaClient::routed_by(address.clone(), connector.clone(), "ottla-lag");
                 Leader { client: client.with_request_timeout(RESPONSE_TIMEOUT), is_answering: true }
             };
             let leader = self.leaders.entry(address.clone()).or_insert_with(new);
             leader.is_answering = true;
-            (address, leader.client.clone(), asked)
+            (address, leader.client.clone(), requested)
         });
         begun.collect()
     }
 
-    fn learn(&mut self, answer: &ListOffsetsResponse, asked: &RequestedPartitions, at: Instant) {
+    fn learn(&mut self, answer: &ListOffsetsResponse, requested: &RequestedPartitions, at: Instant) {
         for topic in &answer.topics {
             let name: TopicName = topic.name.as_str().into();
             for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
-                if let Some(id) = asked.get(&(Arc::clone(&name), partition.partition_index)) {
+                if let Some(id) = requested.get(&(Arc::clone(&name), partition.partition_index)) {
                     self.high_watermarks.insert(*id, (partition.offset, at));
                 }
             }
@@ -150,9 +150,9 @@ fn by_leader<'a>(
 }
 
 /// The request of a consumer for the ends of partitions.
-fn request(asked: &RequestedPartitions) -> ListOffsetsRequest {
+fn request(requested: &RequestedPartitions) -> ListOffsetsRequest {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    for (name, index) in asked.keys() {
+    for (name, index) in requested.keys() {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(*index)
             .with_current_leader_epoch(-1)
@@ -194,8 +194,8 @@ mod tests {
             while let Some(frame) = incoming.take(1 << 20).unwrap() {
                 requests.fetch_add(1, Ordering::Relaxed);
                 let (head, mut body) = header::parse(&frame).unwrap();
-                let asked = ListOffsetsRequest::decode(&mut body, head.version).unwrap();
-                let topics = asked.topics.iter().map(|topic| {
+                let requested = ListOffsetsRequest::decode(&mut body, head.version).unwrap();
+                let topics = requested.topics.iter().map(|topic| {
                     let partitions = topic.partitions.iter().map(|partition| {
                         assert_eq!(partition.timestamp, special::LATEST);
                         ListOffsetsPartitionResponse::default()
@@ -270,9 +270,9 @@ mod tests {
         env.sleep(RESPONSE_TIMEOUT).await;
         refresh().await;
         assert_eq!(known(), [Some(100), Some(101), Some(102), None, None]);
-        let asked = requests.load(Ordering::Relaxed);
+        let requested = requests.load(Ordering::Relaxed);
         refresh().await;
-        assert_eq!(requests.load(Ordering::Relaxed), asked, "all are fresh");
+        assert_eq!(requests.load(Ordering::Relaxed), requested, "all are fresh");
 
         network.cut("asker", "h1");
         env.sleep(KNOWN_FOR).await;

@@ -118,9 +118,9 @@ fn check(change: &AlterableConfig) -> Result<(&'static str, Option<LogLevel>), A
         let why = format!("{verb} operation is not allowed for the BROKER_LOGGER resource");
         return refuse(ErrorCode::InvalidRequest, why);
     }
-    let asked = change.name.as_str();
-    let Some((name, _)) = LOGGERS.iter().find(|(name, _)| *name == asked) else {
-        return refuse(ErrorCode::InvalidConfig, format!("Logger {asked} does not exist!"));
+    let requested = change.name.as_str();
+    let Some((name, _)) = LOGGERS.iter().find(|(name, _)| *name == requested) else {
+        return refuse(ErrorCode::InvalidConfig, format!("Logger {requested} does not exist!"));
     };
     if change.config_operation == operation::DELETE {
         if *name == ROOT {

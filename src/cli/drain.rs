@@ -90,9 +90,9 @@ impl DrainArgs {
         let draining = BalancingRequests::of_report(&self.plan(client, &[]).await?).draining;
         let ended = Vec::from_iter(draining.iter().copied().filter(|id| self.ids.contains(id)));
         if ended.is_empty() {
-            let asked = subject(&self.ids);
+            let requested = subject(&self.ids);
             let draining = named("broker", &draining);
-            return Err(format!("{asked} not draining, so nothing was changed. Currently draining: {draining}"));
+            return Err(format!("{requested} not draining, so nothing was changed. Currently draining: {draining}"));
         }
         balancing::cancel_drain(client, &ended).await?;
         self.shared.say(format!("{} no longer draining. Run `ottla balance` to move replicas back", subject(&ended)));

@@ -158,11 +158,11 @@ impl KafkaAclsArgs {
         for ((resource_type, name), rules) in targets {
             let whole = self.filter(resource_type, &name);
             let resource = self.filter_text(resource_type, &name);
-            let question = match rules.is_empty() {
+            let request = match rules.is_empty() {
                 true => format!("delete all ACLs for resource filter `{resource}`"),
                 false => format!("remove ACLs: \n {}\n from resource filter `{resource}`", rule_lines(&rules)),
             };
-            if !self.force && !agrees(&question)? {
+            if !self.force && !agrees(&request)? {
                 continue;
             }
             let of_rule = |AclRule { principal, host, operation, permission }| AclFilter {
@@ -295,8 +295,8 @@ impl KafkaAclsArgs {
     }
 }
 
-fn agrees(question: &str) -> Result<bool, String> {
-    print_line(format_args!("Are you sure you want to {question}? (y/n)"));
+fn agrees(request: &str) -> Result<bool, String> {
+    print_line(format_args!("Are you sure you want to {request}? (y/n)"));
     if !std::io::stdin().is_terminal() {
         return Err("cannot ask for confirmation without a terminal; add --force".into());
     }

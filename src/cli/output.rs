@@ -88,18 +88,18 @@ pub(super) fn confirm_warnings(warnings: &[ChangeWarning], yes: bool) -> Result<
 }
 
 /// Asks a question that ends with its question mark, unless `--yes` has answered it. Anything but yes is an error.
-pub(super) fn confirm(question: &str, yes: bool) -> Result<(), String> {
+pub(super) fn confirm(request: &str, yes: bool) -> Result<(), String> {
     if yes {
         return Ok(());
     }
-    let question = printable(question);
+    let request = printable(request);
     if !io::stdin().is_terminal() {
         return Err(format!(
-            "{question} Cannot ask for confirmation without a terminal, so nothing was changed. Add --yes."
+            "{request} Cannot ask for confirmation without a terminal, so nothing was changed. Add --yes."
         ));
     }
     // The pipe may be closed.
-    let _ = write!(io::stderr(), "{question} [y/N] ");
+    let _ = write!(io::stderr(), "{request} [y/N] ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
     match answer.trim().to_lowercase().as_str() {

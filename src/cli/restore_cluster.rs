@@ -117,7 +117,7 @@ impl RestoreClusterArgs {
             self.print(&restore.statement(), "Nothing was changed.");
             return runtime.block_on(restore.check_packs());
         }
-        restore.question().map_or(Ok(()), |question| confirm(&question, self.yes))?;
+        restore.question().map_or(Ok(()), |request| confirm(&request, self.yes))?;
         let progress = transfer.progress;
         let work = || runtime.block_on(Box::pin(restore.carry_out()));
         let (statement, next_steps) = with_progress("restore-cluster", || progress.read(), work)?;

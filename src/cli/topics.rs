@@ -273,12 +273,12 @@ fn print_answer(
     ask: impl AsyncFnOnce(&Connector, &Entry) -> Result<String, String>,
 ) -> ExitCode {
     run_client(async |env| {
-        let asked = async {
+        let requested = async {
             let (connector, bootstrap) = client.read(&env)?;
             let entry = Entry::find(&connector, &bootstrap, timeout).await?;
             ask(&connector, &entry).await
         };
-        match asked.await {
+        match requested.await {
             Ok(said) => {
                 said.lines().for_each(print_line);
                 ExitCode::SUCCESS

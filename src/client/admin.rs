@@ -279,9 +279,9 @@ impl KafkaClient {
         partition: PartitionIndex,
         start: Offset,
     ) -> Result<(), ClientError> {
-        let asked = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(start);
-        let asked = DeleteRecordsTopic::default().with_name(text(topic).into()).with_partitions(vec![asked]);
-        let request = DeleteRecordsRequest::default().with_topics(vec![asked]).with_timeout_ms(self.timeout_ms());
+        let requested = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(start);
+        let requested = DeleteRecordsTopic::default().with_name(text(topic).into()).with_partitions(vec![requested]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![requested]).with_timeout_ms(self.timeout_ms());
         let deleted = self.call(Destination::Leader(topic, partition), 0..=2, &request, |response| {
             let subject = format_args!("{topic}-{partition}");
             let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
@@ -300,12 +300,12 @@ impl KafkaClient {
                 DeleteRecordsPartition::default().with_partition_index(name.partition).with_offset(starts[name])
             };
             let topics = by_topic(names).map(|(topic, names)| {
-                let asked = DeleteRecordsTopic::default().with_name(text(topic).into());
-                asked.with_partitions(names.iter().map(partition).collect())
+                let requested = DeleteRecordsTopic::default().with_name(text(topic).into());
+                requested.with_partitions(names.iter().map(partition).collect())
             });
             DeleteRecordsRequest::default().with_topics(topics.collect()).with_timeout_ms(self.timeout_ms())
         };
-        let deleted = self.ask_leaders(starts.keys().cloned().collect(), 0..=2, request, |response| {
+        let deleted = self.query_leaders(starts.keys().cloned().collect(), 0..=2, request, |response| {
             let results = response.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|one| {
                     let name = PartitionName::new(&topic.name, one.partition_index);

@@ -51,8 +51,8 @@ impl KafkaClient {
                 stored_batches(name.partition).with_fetch_offset(offset).with_partition_max_bytes(bytes)
             };
             let topics = by_topic(names).map(|(topic, names)| {
-                let asked = FetchTopic::default().with_topic(text(topic).into());
-                asked.with_partitions(names.iter().map(partition).collect())
+                let requested = FetchTopic::default().with_topic(text(topic).into());
+                requested.with_partitions(names.iter().map(partition).collect())
             });
             FetchRequest::default()
                 .with_replica_id(CONSUMER)
@@ -70,7 +70,7 @@ impl KafkaClient {
         let began = self.env().now();
         loop {
             let mut pause = Duration::ZERO;
-            for (name, outcome) in self.ask_leaders(std::mem::take(&mut due), FETCH_VERSIONS, &request, read).await {
+            for (name, outcome) in self.query_leaders(std::mem::take(&mut due), FETCH_VERSIONS, &request, read).await {
                 match outcome.result {
                     Ok(Err(_)) if self.env().now() > began + THROTTLED_TIME_MAX => {
                         drop(results.insert(name, Err(starved())))
@@ -97,9 +97,9 @@ impl KafkaClient {
         groups.retain(|group| group.protocol_type == "share");
         for groups in groups.chunks(GROUPS_A_REQUEST) {
             let resources = groups.iter().map(|group| {
-                let asked = DescribeConfigsResource::default().with_resource_type(GROUP);
+                let requested = DescribeConfigsResource::default().with_resource_type(GROUP);
                 let keys = vec![text("errors.deadletterqueue.topic.name")];
-                asked.with_resource_name(text(&group.id)).with_configuration_keys(Some(keys))
+                requested.with_resource_name(text(&group.id)).with_configuration_keys(Some(keys))
             });
             let request = DescribeConfigsRequest::default().with_resources(resources.collect());
             let response = self.call(Destination::Any, 1..=4, &request, Ok::<_, Refusal>).await?;

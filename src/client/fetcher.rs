@@ -122,8 +122,8 @@ impl KafkaClient {
         // The leader fills the response in this order, so each partition must be first at times.
         names.rotate_left(self.env().random_below(offsets.len() as u64) as usize);
         let partition = |name: &PartitionName| {
-            let asked = stored_batches(name.partition);
-            asked.with_fetch_offset(offsets[name]).with_partition_max_bytes(FETCH_BYTES)
+            let requested = stored_batches(name.partition);
+            requested.with_fetch_offset(offsets[name]).with_partition_max_bytes(FETCH_BYTES)
         };
         let topics = by_topic(&names).map(|(topic, names)| {
             FetchTopic::default().with_topic(text(topic).into()).with_partitions(names.iter().map(partition).collect())
@@ -166,13 +166,13 @@ impl KafkaClient {
                 ListOffsetsPartition::default().with_partition_index(name.partition).with_timestamp(times[name])
             };
             let topics = by_topic(names).map(|(topic, names)| {
-                let asked = ListOffsetsTopic::default().with_name(text(topic).into());
-                asked.with_partitions(names.iter().map(partition).collect())
+                let requested = ListOffsetsTopic::default().with_name(text(topic).into());
+                requested.with_partitions(names.iter().map(partition).collect())
             });
             let request = ListOffsetsRequest::default().with_replica_id(CONSUMER);
             request.with_isolation_level(visible as i8).with_topics(topics.collect())
         };
-        let listed = self.ask_leaders(times.keys().cloned().collect(), 2..=9, request, |response| {
+        let listed = self.query_leaders(times.keys().cloned().collect(), 2..=9, request, |response| {
             let mut found = BTreeMap::new();
             for topic in response.topics {
                 for one in topic.partitions {
@@ -186,12 +186,12 @@ impl KafkaClient {
     }
 
     async fn list_offset(&self, topic: &str, partition: PartitionIndex, at: i64) -> Result<(Offset, i64), ClientError> {
-        let asked = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(at);
-        let asked = ListOffsetsTopic::default().with_name(text(topic).into()).with_partitions(vec![asked]);
+        let requested = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(at);
+        let requested = ListOffsetsTopic::default().with_name(text(topic).into()).with_partitions(vec![requested]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(CONSUMER)
             .with_isolation_level(Visible::Committed as i8)
-            .with_topics(vec![asked]);
+            .with_topics(vec![requested]);
         let listed = self.call(Destination::Leader(topic, partition), 2..=9, &request, |response| {
             let subject = format_args!("{topic}-{partition}");
             let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
@@ -212,8 +212,8 @@ pub async fn fetch_within(
 ) -> Result<Option<FetchedBatches>, ClientError> {
     let topic = name.topic.as_str();
     let partition = name.partition;
-    let asked = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(size.bytes);
-    let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
+    let requested = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(size.bytes);
+    let requested = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![requested]);
     let request = FetchRequest::default()
         .with_replica_id(CONSUMER)
         .with_max_wait_ms(i32::try_from(size.wait.as_millis()).unwrap_or(i32::MAX))
@@ -221,7 +221,7 @@ pub async fn fetch_within(
         .with_max_bytes(size.bytes)
         .with_isolation_level(visible as i8)
         .with_session_epoch(-1)
-        .with_topics(vec![asked]);
+        .with_topics(vec![requested]);
     let read = |response: FetchResponse| {
         let subject = format_args!("{topic}-{partition}");
         Refusal::check(response.error_code, subject)?;

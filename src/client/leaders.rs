@@ -48,7 +48,7 @@ impl fmt::Display for PartitionName {
 
 impl KafkaClient {
     /// Gives every partition an outcome, by the retry policy. `request` gets the partitions of one leader, in order.
-    pub(crate) async fn ask_leaders<Q: Request, T>(
+    pub(crate) async fn query_leaders<Q: Request, T>(
         &self,
         mut partitions: Vec<PartitionName>,
         versions: RangeInclusive<i16>,
@@ -61,11 +61,11 @@ impl KafkaClient {
         loop {
             partitions.sort();
             let (led, mut results) = self.leaders_of(partitions).await;
-            let mut asked = Vec::new();
+            let mut requested = Vec::new();
             for (leader, names) in led {
-                asked.push(self.ask_leader(leader, request(&names), names, versions.clone(), &read));
+                requested.push(self.ask_leader(leader, request(&names), names, versions.clone(), &read));
             }
-            for answered in join_all(asked).await {
+            for answered in join_all(requested).await {
                 results.extend(answered);
             }
             let mut failed = Vec::new();

@@ -157,13 +157,13 @@ impl MetadataCache {
         topics: &[&str],
         timeout: Duration,
     ) -> Result<BTreeMap<PartitionIndex, BrokerId>, ClientError> {
-        let (asked, response) = self.ask(METADATA_VERSIONS, &metadata_request(Some(topics)), timeout).await?;
+        let (requested, response) = self.ask(METADATA_VERSIONS, &metadata_request(Some(topics)), timeout).await?;
         let mut cached = self.cached.lock();
         let brokers = response.brokers.iter();
         let brokers = brokers.map(|it| (BrokerId(it.node_id.0), advertised(it.node_id.0, &it.host, it.port)));
         cached.brokers = brokers.collect();
         let Some(name) = topics.first() else { return Ok(BTreeMap::new()) };
-        let refused = |refusal| ClientError::Refused { broker: asked.clone(), api: MetadataRequest::KEY, refusal };
+        let refused = |refusal| ClientError::Refused { broker: requested.clone(), api: MetadataRequest::KEY, refusal };
         let topic = response.topics.first().ok_or_else(|| refused(Refusal::missing(name)))?;
         match ErrorCode::from_code(topic.error_code) {
             ErrorCode::UnknownTopicOrPartition => return Ok(BTreeMap::new()),

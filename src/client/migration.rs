@@ -39,8 +39,8 @@ pub fn is_cluster_fence(acl: &Acl) -> bool {
 
 /// Those of the `stored` topics that the client may not describe. The others were deleted meanwhile.
 pub async fn denied_topics(client: &KafkaClient, stored: &[&str]) -> Result<Vec<String>, ClientError> {
-    let asked = client.metadata(Some(stored)).await?.topics.into_iter();
-    let denied = asked.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());
+    let requested = client.metadata(Some(stored)).await?.topics.into_iter();
+    let denied = requested.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());
     Ok(denied.filter_map(|topic| Some(topic.name?.to_string())).collect())
 }
 
@@ -48,8 +48,8 @@ pub async fn denied_topics(client: &KafkaClient, stored: &[&str]) -> Result<Vec<
 pub async fn stored_topics(client: &KafkaClient) -> Result<BTreeSet<String>, ClientError> {
     let brokers = client.describe_cluster().await?.brokers;
     let mut topics = BTreeSet::new();
-    let asked: Vec<_> = brokers.iter().map(|broker| client.replica_sizes(broker.id)).collect();
-    for sizes in join_all(asked).await {
+    let requested: Vec<_> = brokers.iter().map(|broker| client.replica_sizes(broker.id)).collect();
+    for sizes in join_all(requested).await {
         topics.extend(sizes?.into_keys().map(|name| name.topic));
     }
     Ok(topics)

@@ -47,12 +47,12 @@ impl KafkaClient {
                 .with_committed_offset(committed.offset)
                 .with_committed_metadata(Some(text(&committed.metadata)))
         });
-        let asked = OffsetCommitRequestTopic::default().with_name(text(topic).into());
+        let requested = OffsetCommitRequestTopic::default().with_name(text(topic).into());
         let request = OffsetCommitRequest::default()
             .with_group_id(text(group).into())
             .with_generation_id_or_member_epoch(-1)
             .with_retention_time_ms(retention.and_then(|kept| i64::try_from(kept.as_millis()).ok()).unwrap_or(-1))
-            .with_topics(vec![asked.with_partitions(partitions.collect())]);
+            .with_topics(vec![requested.with_partitions(partitions.collect())]);
         // Version 4 is the last that can name a retention.
         let versions = if retention.is_some() { 2..=4 } else { 2..=8 };
         let to = Destination::Coordinator(CoordinatorType::Group, group);
@@ -76,9 +76,9 @@ pub(crate) async fn fetch_offset(
     (topic, partition): (&str, PartitionIndex),
     is_stable: bool,
 ) -> Result<CommittedOffset, ClientError> {
-    let asked = OffsetFetchRequestTopic::default().with_name(text(topic).into());
-    let asked = asked.with_partition_indexes(vec![partition]);
-    let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![asked]));
+    let requested = OffsetFetchRequestTopic::default().with_name(text(topic).into());
+    let requested = requested.with_partition_indexes(vec![partition]);
+    let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![requested]));
     let request = request.with_require_stable(is_stable);
     // From version 8 on, groups come in a list.
     let committed = client.call(Destination::Coordinator(CoordinatorType::Group, group), 2..=7, &request, |response| {

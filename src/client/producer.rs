@@ -134,7 +134,7 @@ impl ProducerNumbering {
             request_of(topic, numbered, client.broker_timeout())
         };
         let names = counts.keys().cloned().collect();
-        let outcomes = client.ask_leaders(names, VERSIONS, request, |response| acknowledged(response, topic)).await;
+        let outcomes = client.query_leaders(names, VERSIONS, request, |response| acknowledged(response, topic)).await;
         session.is_in_doubt = session.sequences.len() > SEQUENCES_MAX;
         for (name, outcome) in &outcomes {
             match &outcome.result {

@@ -175,8 +175,8 @@ impl Image<'_> {
         }
         self.set("ssl.client.auth", self.variable(&["TLS_CLIENT_AUTH"])?.unwrap_or_else(|| "required".into()));
         for listener in listeners {
-            if let Some(asked) = self.variable(&[&format!("TLS_{listener}_CLIENT_AUTH")])? {
-                self.set(&format!("listener.name.{}.ssl.client.auth", listener.to_lowercase()), asked);
+            if let Some(requested) = self.variable(&[&format!("TLS_{listener}_CLIENT_AUTH")])? {
+                self.set(&format!("listener.name.{}.ssl.client.auth", listener.to_lowercase()), requested);
             }
         }
         Ok(())

@@ -8,9 +8,9 @@ use super::table::topic_row;
 impl Config {
     /// True if this node must encrypt the records of the topic `name`, which has these settings of its own.
     pub fn encrypts(&self, name: &str, overrides: &BTreeMap<String, String>) -> bool {
-        let asked = || topic_row("ottla.encrypt").and_then(|row| self.own_or_inherited(row, overrides));
+        let requested = || topic_row("ottla.encrypt").and_then(|row| self.own_or_inherited(row, overrides));
         (self.is_own_topic(name) && self.broker().root_key_source().is_some())
-            || asked().is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+            || requested().is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 }
 

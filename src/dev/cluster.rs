@@ -141,9 +141,9 @@ impl DevCluster {
             replication_factor: -1,
             ..NewTopic::default()
         };
-        let asked =
+        let requested =
             controller.metadata.create_topics(topics.iter().map(new).collect(), false, MutationQuota::default());
-        let created = self.env.timeout(TIMEOUT, asked).await.ok_or("timed out creating the topics")?;
+        let created = self.env.timeout(TIMEOUT, requested).await.ok_or("timed out creating the topics")?;
         for (spec, created) in
             topics.iter().zip(created.map_err(|refused| format!("cannot create the topics: {refused}"))?)
         {

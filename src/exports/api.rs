@@ -547,7 +547,7 @@ pub mod transactions {
     #[allow(deprecated)]
     pub use ottla_broker::legacy::TransactionConnections;
     pub use ottla_broker::transactions::{
-        MembershipQuestion, TransactionClient, TransactionManager, partitions_of, push_partition,
+        MembershipQuery as MembershipQuestion, TransactionClient, TransactionManager, partitions_of, push_partition,
     };
 }
 

@@ -107,16 +107,19 @@ impl Services {
     }
 
     #[deprecated(note = "use `share_state.ask`")]
-    pub async fn ask_share_coordinators<Q: ShareStateCall>(&self, asked: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
-        self.share_state.ask(asked).await
+    pub async fn ask_share_coordinators<Q: ShareStateCall>(
+        &self,
+        requested: Vec<Q>,
+    ) -> Vec<Result<Q::Answer, ErrorCode>> {
+        self.share_state.ask(requested).await
     }
 
     #[deprecated(note = "use `share_state.coordinate`")]
     pub fn coordinate_share_state<Q: ShareStateCall>(
         &self,
-        asked: ByTopic<Result<Q, ErrorCode>>,
+        requested: ByTopic<Result<Q, ErrorCode>>,
     ) -> BoxFuture<'static, ByTopic<Result<Q::Answer, ErrorCode>>> {
-        self.share_state.coordinate(asked)
+        self.share_state.coordinate(requested)
     }
 
     #[deprecated(note = "use `share_offsets.begin_initialization`")]

@@ -86,13 +86,13 @@ impl Metadata {
 
     /// Tells the active controller how full this broker is.
     pub async fn report_usage(&self, usage: BrokerUsage) -> Result<(), ApiError> {
-        self.ask_privately(PrivateRequest::Usage { broker: self.registration.id.0, usage }).await.map(drop)
+        self.send_privately(PrivateRequest::Usage { broker: self.registration.id.0, usage }).await.map(drop)
     }
 
     /// The plan of the active controller, and its progress.
     pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
-        match self.ask_privately(PrivateRequest::Inquiry(request)).await {
+        match self.send_privately(PrivateRequest::Inquiry(request)).await {
             Ok(PrivateAnswer::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
@@ -105,7 +105,7 @@ impl Metadata {
 
     /// Changes a mirror. Returns once this broker's image has the change.
     pub async fn change_mirror(&self, name: &str, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
-        let answer = self.ask_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
+        let answer = self.send_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
         let PrivateAnswer::Mirror(outcome, end) = answer else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| outcome)
     }
@@ -113,13 +113,13 @@ impl Metadata {
     /// Changes the manifest of the tier; for each part of the change, whether it was taken. Returns once this broker's
     /// image has it.
     pub async fn change_tier(&self, change: TierChange) -> Result<Vec<bool>, ApiError> {
-        let answer = self.ask_privately(PrivateRequest::Tier(change)).await?;
+        let answer = self.send_privately(PrivateRequest::Tier(change)).await?;
         let PrivateAnswer::Tier(taken, end) = answer else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| taken)
     }
 
     pub(crate) async fn resign(&self, request: Resign) -> Result<(Vec<bool>, Offset), ApiError> {
-        match self.ask_privately(PrivateRequest::Resign(request)).await? {
+        match self.send_privately(PrivateRequest::Resign(request)).await? {
             PrivateAnswer::Resigned(resigned, end) => Ok((resigned, end)),
             _ => Err(other_release()),
         }
@@ -141,13 +141,13 @@ impl Metadata {
     }
 
     async fn change_jobs(&self, request: JobRequest) -> Result<u32, ApiError> {
-        let answer = self.ask_privately(PrivateRequest::Order(request)).await?;
+        let answer = self.send_privately(PrivateRequest::Order(request)).await?;
         let PrivateAnswer::Order(id, end) = answer else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| id)
     }
 
     async fn change_privately(&self, request: PrivateRequest) -> Result<(), ApiError> {
-        let PrivateAnswer::Changed(end) = self.ask_privately(request).await? else { return Err(other_release()) };
+        let PrivateAnswer::Changed(end) = self.send_privately(request).await? else { return Err(other_release()) };
         self.receive_until(end).await
     }
 
@@ -174,7 +174,7 @@ impl Metadata {
         })
     }
 
-    fn ask_privately(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateAnswer, ApiError>> {
+    fn send_privately(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateAnswer, ApiError>> {
         Box::pin(async move {
             if self.is_active() {
                 return self.serve_privately(request).await;
@@ -269,7 +269,7 @@ fn other_release() -> ApiError {
 
 /// Changes a mirror. Returns once this broker's image has the change.
 pub async fn edit_mirror(metadata: &Metadata, name: &str, edit: MirrorEdit) -> Result<(), ApiError> {
-    let answer = metadata.ask_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
+    let answer = metadata.send_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
     let PrivateAnswer::Changed(end) = answer else { return Err(other_release()) };
     metadata.receive_until(end).await
 }

@@ -118,8 +118,8 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
     let source = settings.client();
-    let asked = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
-    let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &asked).await {
+    let requested = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
+    let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &requested).await {
         Err(why) if why.lacks_facts() => Err(
             "cannot fail back: the standby cluster (this mirror's source) must run a version of Ottla that supports \
              failback"
@@ -149,7 +149,7 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
     }
     // A leader of an earlier release would not wait for the records to be saved.
     let local = (parts.client)().ok_or(ErrorCode::BrokerNotAvailable)?;
-    let silent = local.ask_all(&asked).await.map_err(|why| invalid(why.into()))?.silent;
+    let silent = local.ask_all(&requested).await.map_err(|why| invalid(why.into()))?.silent;
     if let Some((node, why)) = silent.first().map(|it| (it.node, &it.why)) {
         return Err(invalid(format!(
             "failback requires this version of Ottla on every broker, but querying broker {node} failed: {why}"

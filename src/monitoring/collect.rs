@@ -105,7 +105,7 @@ impl Collector {
         let groups: Vec<GroupSummary> = answers.into_iter().flatten().flatten().collect();
         let counted = self.services.transactions.coordinator.send_to_all(&CountTransactions);
         let mut transactions = self.services.env.timeout(GROUPS_TIMEOUT, counted).await.unwrap_or_default();
-        self.ask_leaders(&groups).await;
+        self.query_leaders(&groups).await;
         let shared = share_groups::progress(&self.services, &groups).await;
         let lag_times = topic_lags(&self.services.group_lags).await;
         let page = series::collect(&mut || {
@@ -397,7 +397,7 @@ impl Collector {
     }
 
     /// Learns how far the partitions are that groups read and this broker does not host.
-    async fn ask_leaders(&self, groups: &[GroupSummary]) {
+    async fn query_leaders(&self, groups: &[GroupSummary]) {
         let services = &self.services;
         let image = self.services.metadata.image();
         let committed = groups.iter().flat_map(|group| &group.offsets);

@@ -20,9 +20,9 @@ impl Collector {
     pub fn serve_admin_requests(self: &Arc<Self>) {
         let collector = Arc::downgrade(self);
         self.services.node_reporter.get_or_init(|| {
-            Box::new(move |asked| {
+            Box::new(move |requested| {
                 let collector = collector.upgrade()?;
-                Some(Box::pin(collector.report(asked)))
+                Some(Box::pin(collector.report(requested)))
             })
         });
     }
@@ -47,9 +47,9 @@ impl Collector {
         }
     }
 
-    async fn report(self: Arc<Self>, asked: NodeStatusRequest) -> NodeReport {
+    async fn report(self: Arc<Self>, requested: NodeStatusRequest) -> NodeReport {
         let disks = self.disks().await;
-        let history = self.history.lock().newest(if asked.with_history { usize::MAX } else { POINTS_AT_LEAST });
+        let history = self.history.lock().newest(if requested.with_history { usize::MAX } else { POINTS_AT_LEAST });
         let env = self.services.env.clone();
         // A new image is surveyed here, with a walk over all partitions.
         let report = env.blocking(move || NodeReport {

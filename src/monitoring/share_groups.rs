@@ -16,7 +16,7 @@ use ottla_partitions::share::AcknowledgeType;
 
 /// Asks the share coordinators how far the share groups have come; nothing is known if they take too long.
 pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<GroupProgress> {
-    let asked = groups.iter().filter(|group| !group.shared.is_empty()).map(|group| async move {
+    let requested = groups.iter().filter(|group| !group.shared.is_empty()).map(|group| async move {
         let ids: Vec<TopicIdPartition> = group.shared.iter().map(|shared| shared.id).collect();
         let progress = services.share_offsets.progress(&group.group, &ids).await;
         let known = group.shared.iter().zip(progress).filter(|(_, progress)| progress.start >= 0);
@@ -29,7 +29,7 @@ pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<Group
         });
         known.collect::<Vec<_>>()
     });
-    let answers = services.env.timeout(GROUPS_TIMEOUT, join_all(asked)).await;
+    let answers = services.env.timeout(GROUPS_TIMEOUT, join_all(requested)).await;
     answers.unwrap_or_default().into_iter().flatten().collect()
 }
 

@@ -448,7 +448,7 @@ async fn connections_are_limited_in_all_and_by_address() {
         [("10.0.0.1", true), ("10.0.0.1", true), ("10.0.0.1", false), ("10.0.0.9", true), ("10.0.0.9", false)]
     {
         let mut client = world.client_at(address).await;
-        assert_eq!(client.try_ask().await, allowed, "{address}");
+        assert_eq!(client.try_send().await, allowed, "{address}");
         open.extend(allowed.then_some(client));
     }
     assert_eq!((world.listener().open.value(), world.listener().refused.value()), (3, 2));
@@ -460,7 +460,7 @@ async fn connections_are_limited_in_all_and_by_address() {
     open.clear();
     assert_eq!(fifth.answer().await.as_deref(), Some(&b"now"[..]));
     world.network.limit(NetworkLimits { connections_per_ip_max: 0, ..tight });
-    assert!(!world.client_at("10.0.0.4").await.try_ask().await);
+    assert!(!world.client_at("10.0.0.4").await.try_send().await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -471,7 +471,7 @@ async fn limits_change_while_connections_wait() {
     };
     let world = world(of_listener(1)).await;
     let mut first = world.client().await;
-    assert!(first.try_ask().await);
+    assert!(first.try_send().await);
     let mut second = world.client().await;
     second.send(b"now").await;
     world.settle().await;
@@ -492,17 +492,17 @@ async fn fewer_places_close_the_connections_silent_longest() {
     let world = world(limits()).await;
     let mut silent = world.client().await;
     let mut busy = world.client().await;
-    assert!(silent.try_ask().await);
+    assert!(silent.try_send().await);
     world.env.sleep(Duration::from_secs(1)).await;
-    assert!(busy.try_ask().await);
+    assert!(busy.try_send().await);
     world.network.limit(NetworkLimits { connections_max: 1, ..limits() });
     assert_eq!(silent.answer().await, None, "closed");
-    assert!(busy.try_ask().await);
+    assert!(busy.try_send().await);
 }
 
 impl Client {
     /// True if the connection answers.
-    async fn try_ask(&mut self) -> bool {
+    async fn try_send(&mut self) -> bool {
         self.stream.write_all(&[0, 0, 0, 3, b'n', b'o', b'w']).await.is_ok() && self.answer().await.is_some()
     }
 }
@@ -512,7 +512,7 @@ async fn connections_are_paced() {
     let world = world(NetworkLimits { connections_per_second_max: 10, ..limits() }).await;
     let start = world.env.now();
     for _ in 0..21 {
-        assert!(world.client().await.try_ask().await);
+        assert!(world.client().await.try_send().await);
     }
     assert_eq!((world.env.now() - start).as_millis(), 2000);
 }
@@ -546,15 +546,15 @@ async fn an_address_above_its_quota_is_turned_away() {
     let world = world(limits()).await;
     world.quotas.limit_address("10.0.0.1", 2.0);
     for _ in 0..20 {
-        assert!(world.client().await.try_ask().await, "the burst of ten seconds");
+        assert!(world.client().await.try_send().await, "the burst of ten seconds");
     }
     let start = world.env.now();
     let mut early = world.client().await;
-    assert!(!early.try_ask().await);
+    assert!(!early.try_send().await);
     assert_eq!((world.env.now() - start).as_millis(), 500, "it is closed when the next may come");
     assert_eq!(world.listener().refused.value(), 1);
-    assert!(world.client().await.try_ask().await);
-    assert!(world.client_at("10.0.0.2").await.try_ask().await);
+    assert!(world.client().await.try_send().await);
+    assert!(world.client_at("10.0.0.2").await.try_send().await);
 }
 
 #[tokio::test(start_paused = true)]

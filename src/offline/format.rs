@@ -226,15 +226,15 @@ fn initial_voters(controllers: &str, request: &FormatRequest) -> Result<BTreeMap
 
 /// The level of every feature that this broker supports, as Kafka's formatter computes them.
 fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
-    let mut asked = BTreeMap::new();
+    let mut requested = BTreeMap::new();
     for text in &request.features {
         let unparsed = |why: &str| format!("Can't parse feature=level string {text}: {why}");
         let (name, level) = text.split_once('=').ok_or_else(|| unparsed("equals sign not found."))?;
         let level = level.trim();
         let number = level.parse::<i16>().map_err(|_| unparsed(&format!("unable to parse {level} as a short.")))?;
-        asked.insert(name.trim().to_owned(), number);
+        requested.insert(name.trim().to_owned(), number);
     }
-    let release = match (asked.remove(METADATA_VERSION), &request.release_version) {
+    let release = match (requested.remove(METADATA_VERSION), &request.release_version) {
         (Some(_), Some(_)) => {
             return Err("Use --release-version instead of --feature metadata.version=X to avoid ambiguity.".into());
         }
@@ -248,9 +248,9 @@ fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
     if release > features::LATEST_PRODUCTION {
         return Err(format!("metadata.version {version} is not yet stable."));
     }
-    let own_level = asked.remove(OTTLA_VERSION).or(declared_level(&request.supported)).unwrap_or(0);
+    let own_level = requested.remove(OTTLA_VERSION).or(declared_level(&request.supported)).unwrap_or(0);
     check_finalizable(own_level).map_err(|why| format!("{OTTLA_VERSION} could not be set to {own_level}. {why}"))?;
-    if let Some(name) = asked.keys().find(|name| Feature::named(name).is_none()) {
+    if let Some(name) = requested.keys().find(|name| Feature::named(name).is_none()) {
         let mut known: Vec<&str> = features::FEATURES.iter().map(|feature| feature.name).collect();
         known.sort_unstable();
         return Err(format!("Unsupported feature: {name}. Supported features are: {}", known.join(", ")));
@@ -261,7 +261,7 @@ fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
             KRAFT_VERSION => i16::from(!request.static_voters),
             _ => feature.default_at(release),
         };
-        let level = asked.get(feature.name).copied();
+        let level = requested.get(feature.name).copied();
         check_level(feature, level, request)?;
         let (min, max) = request.supported.get(feature.name).copied().unwrap_or((0, 0));
         if let Some(level) = level.filter(|level| !(min..=max).contains(level)) {
@@ -288,8 +288,8 @@ fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
     Ok(levels)
 }
 
-fn check_level(feature: &Feature, asked: Option<i16>, request: &FormatRequest) -> Result<(), String> {
-    let Some(level) = asked else { return Ok(()) };
+fn check_level(feature: &Feature, requested: Option<i16>, request: &FormatRequest) -> Result<(), String> {
+    let Some(level) = requested else { return Ok(()) };
     if feature.level(level).is_none() {
         return Err(format!("No feature:{} with feature level {level}", feature.name));
     }

@@ -73,14 +73,14 @@ pub(crate) struct TopicFollower {
     /// How many questions to the leader have been begun.
     questions: AtomicU64,
     /// Held while the leader is asked.
-    asking: tokio::sync::Mutex<LeaderQuestion>,
+    asking: tokio::sync::Mutex<LeaderRequest>,
     asker: TopicClient,
     last_failure: Mutex<String>,
 }
 
 /// The last question that the leader has answered.
 #[derive(Default)]
-struct LeaderQuestion {
+struct LeaderRequest {
     number: u64,
     end: LeaderEnd,
 }

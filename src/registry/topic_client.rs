@@ -68,17 +68,18 @@ impl TopicClient {
         let eligible = partition.isr.iter().chain(outside).filter(|id| Some(**id) != partition.leader);
         let witnesses = eligible.filter(|_| !sabotage::on(sabotage::DeposedLeaderBelieved));
         let witnesses = witnesses.map(|id| (Destination::Node(*id), DEBUGGER));
-        let asked = [(Destination::Leader(&self.topic, 0), CONSUMER)].into_iter().chain(witnesses).collect::<Vec<_>>();
+        let requested =
+            [(Destination::Leader(&self.topic, 0), CONSUMER)].into_iter().chain(witnesses).collect::<Vec<_>>();
         let ends = self.call(|client| async move {
-            try_join_all(asked.into_iter().map(|(to, by)| self.end(&client, to, by, partition.leader_epoch))).await
+            try_join_all(requested.into_iter().map(|(to, by)| self.end(&client, to, by, partition.leader_epoch))).await
         });
         Ok(ends.await?[0])
     }
 
     /// Succeeds if the controller has no such topic.
     pub(crate) async fn check_absent(&self) -> Result<(), ClientError> {
-        let asked = CreatableTopic::default().with_name(text(&self.topic).into()).with_num_partitions(1);
-        let request = CreateTopicsRequest::default().with_topics(vec![asked.with_replication_factor(1)]);
+        let requested = CreatableTopic::default().with_name(text(&self.topic).into()).with_num_partitions(1);
+        let request = CreateTopicsRequest::default().with_topics(vec![requested.with_replication_factor(1)]);
         let request = &request.with_validate_only(true).with_timeout_ms(2000);
         let read = |response: kafka_protocol::messages::CreateTopicsResponse| {
             let found = response.topics.first().ok_or_else(|| Refusal::missing(&self.topic))?;
@@ -107,8 +108,8 @@ impl TopicClient {
         epoch: LeaderEpoch,
     ) -> Result<Offset, ClientError> {
         let latest = ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(epoch);
-        let asked = ListOffsetsTopic::default().with_name(text(&self.topic).into()).with_partitions(vec![latest]);
-        let request = ListOffsetsRequest::default().with_replica_id(by).with_topics(vec![asked]);
+        let requested = ListOffsetsTopic::default().with_name(text(&self.topic).into()).with_partitions(vec![latest]);
+        let request = ListOffsetsRequest::default().with_replica_id(by).with_topics(vec![requested]);
         let request = request.with_isolation_level(Visible::Committed as i8);
         let listed = client.call(to, 5..=9, &request, |response| {
             let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();

@@ -223,8 +223,8 @@ impl PartitionBacklog {
 
 /// Whether each partition of a topic has a leader. Asking for the topic creates it, if the broker allows that.
 async fn partitions_of(client: &KafkaClient, topic: &str) -> Result<Vec<bool>, WebError> {
-    let asked = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
-    let request = MetadataRequest::default().with_topics(Some(vec![asked])).with_allow_auto_topic_creation(true);
+    let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
+    let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);
     let client = client.with_retries(CREATION);
     let found = client.call(Destination::Any, 4..=12, &request, |response| {
         let found = response.topics.first().ok_or_else(|| Refusal::missing(topic))?;

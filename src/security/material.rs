@@ -72,7 +72,7 @@ pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Re
         trusted,
         protocols,
         cipher_suites,
-        client_certificates: if let End::Listener(asked) = end { asked } else { ClientCertificates::None },
+        client_certificates: if let End::Listener(requested) = end { requested } else { ClientCertificates::None },
         checks_host_names: !algorithm.is_empty(),
         mapping,
         fingerprint: fingerprint(&reader.seen),

@@ -36,8 +36,8 @@ use ottla_wire::schema::{self, Field, Kind, Struct};
 struct Rule(fn(&Requester, Operation, ResourceType, &str) -> bool);
 
 impl Authorizer for Rule {
-    fn authorize(&self, requester: &Requester, question: Question<'_>) -> bool {
-        self.0(requester, question.operation, question.resource_type, question.name)
+    fn authorize(&self, requester: &Requester, request: Question<'_>) -> bool {
+        self.0(requester, request.operation, request.resource_type, request.name)
     }
 
     fn authorize_by_resource_type(&self, requester: &Requester, operation: Operation, resource: ResourceType) -> bool {

@@ -46,12 +46,12 @@ pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>
     let of_services = if has_services { http_bytes(limit_bytes) + schema_bytes(limit_bytes) } else { 0 };
     let shares = MemoryShares { limit_bytes, ..MemoryShares::of(limit_bytes - of_services, &settings) };
     tracing::info!(limit_bytes = limit.bytes, source = limit.source, "memory limit");
-    for (setting, asked, bytes) in [
+    for (setting, requested, bytes) in [
         (REQUESTS, settings.request_bytes, shares.request_bytes),
         (TAIL_CACHE, settings.tail_cache_bytes, shares.tail_cache_bytes),
         (COMPACTION, settings.compaction_bytes, shares.compaction_bytes),
     ] {
-        if asked.is_some_and(|asked| asked > bytes) {
+        if requested.is_some_and(|requested| requested > bytes) {
             tracing::warn!(setting, bytes, "lowered a setting to fit the memory limit");
         }
     }

@@ -187,9 +187,9 @@ impl RemoteRegistry {
         let version = version.map(|number| format!("/versions/{number}")).unwrap_or_default();
         let path = format!("/subjects/{}{version}", encoded(subject));
         // A registry permanently deletes only what is already soft-deleted.
-        match self.ask_as(Some(Method::DELETE), &path, None).await {
+        match self.send_as(Some(Method::DELETE), &path, None).await {
             Err(failure) if !failure.is_not_found() => Err(failure),
-            _ if is_permanent => self.ask_as(Some(Method::DELETE), &format!("{path}?permanent=true"), None).await,
+            _ if is_permanent => self.send_as(Some(Method::DELETE), &format!("{path}?permanent=true"), None).await,
             outcome => outcome,
         }
     }
@@ -203,7 +203,7 @@ impl RemoteRegistry {
     pub async fn set_compatibility(&self, subject: Option<&str>, level: Option<&str>) -> Result<(), RemoteFailure> {
         let body = level.map(|level| json!({"compatibility": level}).to_string());
         let method = if level.is_some() { Method::PUT } else { Method::DELETE };
-        match self.ask_as(Some(method), &config_path(subject), body.as_deref()).await {
+        match self.send_as(Some(method), &config_path(subject), body.as_deref()).await {
             Err(failure) if level.is_none() && failure.is_not_found() => Ok(()),
             outcome => outcome.map(drop),
         }
@@ -230,10 +230,10 @@ impl RemoteRegistry {
     }
 
     async fn ask(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
-        self.ask_as(None, path, body).await
+        self.send_as(None, path, body).await
     }
 
-    async fn ask_as(&self, method: Option<Method>, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
+    async fn send_as(&self, method: Option<Method>, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
         let url = format!("{}{path}", self.url);
         let is_change = method.is_some();
         let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };

@@ -144,11 +144,11 @@ impl Caller {
 
     /// True if an ACL explicitly denies the operation on a topic.
     pub fn is_denied(&self, operation: Operation, topic: &str) -> bool {
-        let question = Question { operation, resource_type: ResourceType::Topic, name: topic, is_explicit: false };
+        let request = Question { operation, resource_type: ResourceType::Topic, name: topic, is_explicit: false };
         let Some(authorizer) = self.callers.services.authorizer.get() else { return false };
         let is_deny = |acl: &Acl| acl.rule.permission == Permission::Deny;
         // ACLs do not apply to super users.
-        authorizer.matching_acls(&self.requester, question).iter().any(is_deny) && !self.ask(question)
+        authorizer.matching_acls(&self.requester, request).iter().any(is_deny) && !self.ask(request)
     }
 
     /// A client with this caller's rights and quotas, which its other requests use too.
@@ -183,7 +183,7 @@ impl Caller {
         in_process_client(&self.callers.services, principal, address, client_id)
     }
 
-    fn ask(&self, question: Question<'_>) -> bool {
-        self.callers.services.authorize_caller(&self.requester, question)
+    fn ask(&self, request: Question<'_>) -> bool {
+        self.callers.services.authorize_caller(&self.requester, request)
     }
 }

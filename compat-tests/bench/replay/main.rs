@@ -472,8 +472,8 @@ fn produce_line(
                 continue;
             }
         }
-        if let Some((asked, at)) = sent.pop_front() {
-            check_produced(peer.receive(asked)?)?;
+        if let Some((requested, at)) = sent.pop_front() {
+            check_produced(peer.receive(requested)?)?;
             latencies.push(at.elapsed().as_micros().min(u128::from(u32::MAX)) as u32);
             done.fetch_add(line.value_bytes, Ordering::Relaxed);
         }

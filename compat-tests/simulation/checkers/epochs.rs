@@ -24,31 +24,33 @@ pub struct EpochEnds(BTreeMap<i32, End>);
 
 impl EpochEnds {
     /// `asked`, which was past, ended at `offset`, and the newest epoch up to it was `epoch`.
-    pub fn answered(&mut self, asked: i32, epoch: i32, offset: i64, deleted_to: i64) -> Verdict {
-        ensure(epoch >= 0 && epoch <= asked && offset >= 0, || {
-            format!("the end of past epoch {asked} was answered as epoch {epoch} at {offset}")
+    pub fn answered(&mut self, requested: i32, epoch: i32, offset: i64, deleted_to: i64) -> Verdict {
+        ensure(epoch >= 0 && epoch <= requested && offset >= 0, || {
+            format!("the end of past epoch {requested} was answered as epoch {epoch} at {offset}")
         })?;
-        if let Some(before) = self.0.get(&asked) {
+        if let Some(before) = self.0.get(&requested) {
             let same = (before.epoch, before.offset) == (epoch, offset);
             ensure(same || before.offset <= deleted_to, || {
-                format!("epoch {asked} ended with {before:?}, and then with epoch {epoch} at {offset}")
+                format!("epoch {requested} ended with {before:?}, and then with epoch {epoch} at {offset}")
             })?;
         }
-        self.0.insert(asked, End { epoch, offset, deleted_to });
+        self.0.insert(requested, End { epoch, offset, deleted_to });
         Ok(())
     }
 
     /// Holds every answer against every record.
     pub fn audit(&self, seen: &BTreeMap<i64, SeenRecord>) -> Verdict {
-        for (&asked, end) in &self.0 {
-            let above = seen.range(end.offset..).find(|(_, seen)| seen.epoch <= asked);
-            ensure(above.is_none(), || format!("epoch {asked} ended with {end:?}, yet {above:?} is of it"))?;
+        for (&requested, end) in &self.0 {
+            let above = seen.range(end.offset..).find(|(_, seen)| seen.epoch <= requested);
+            ensure(above.is_none(), || format!("epoch {requested} ended with {end:?}, yet {above:?} is of it"))?;
             let known = seen.range(end.deleted_to.min(end.offset)..end.offset);
-            let below = known.clone().find(|(_, seen)| seen.epoch > asked);
-            ensure(below.is_none(), || format!("epoch {asked} ended with {end:?}, yet {below:?} is of a later one"))?;
+            let below = known.clone().find(|(_, seen)| seen.epoch > requested);
+            ensure(below.is_none(), || {
+                format!("epoch {requested} ended with {end:?}, yet {below:?} is of a later one")
+            })?;
             let last = known.clone().next_back().filter(|(offset, _)| **offset == end.offset - 1);
             ensure(last.is_none_or(|(_, seen)| seen.epoch == end.epoch), || {
-                format!("epoch {asked} ended with {end:?}, yet {last:?} is the last record before")
+                format!("epoch {requested} ended with {end:?}, yet {last:?} is the last record before")
             })?;
         }
         Ok(())

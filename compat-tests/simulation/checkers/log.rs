@@ -46,7 +46,7 @@ pub struct Floor {
 
 /// A fetch of one partition, and what was certain when it was asked.
 #[derive(Clone, Copy, Debug)]
-pub struct FetchAsked {
+pub struct RequestedFetch {
     pub from: i64,
     pub floor: Floor,
     /// True if the answer had to bring a record if there was one: no other partition was asked for.
@@ -74,7 +74,7 @@ pub struct LogChecker {
     sequences: BTreeMap<(i64, i32), i64>,
     floor: Floor,
     /// The highest offset below which DeleteRecords was ever asked to delete: an upper bound of the log start.
-    delete_asked: i64,
+    delete_requested: i64,
     /// Of several replicas, one whose log began anew behind what was deleted knows of producers only what came later,
     /// as in Kafka (`UnifiedLog.truncateFullyAndStartAt`): a late retry of a deleted batch is a new one to it.
     pub forgets_deleted: bool,
@@ -98,8 +98,8 @@ impl LogChecker {
     }
 
     /// The highest offset that may have been deleted, exclusive.
-    pub fn delete_asked(&self) -> i64 {
-        self.delete_asked
+    pub fn delete_requested(&self) -> i64 {
+        self.delete_requested
     }
 
     /// Acknowledged records, whether or not they were read.
@@ -162,44 +162,44 @@ impl LogChecker {
     }
 
     fn is_forgotten(&self, offset: i64) -> bool {
-        self.forgets_deleted && offset < self.delete_asked
+        self.forgets_deleted && offset < self.delete_requested
     }
 
     /// A fetch was answered.
-    pub fn fetched(&mut self, asked: FetchAsked, answer: &FetchAnswer) -> Verdict {
+    pub fn fetched(&mut self, requested: RequestedFetch, answer: &FetchAnswer) -> Verdict {
         let FetchAnswer { high_watermark, last_stable, log_start, ref records } = *answer;
-        self.at_high_watermark(asked.floor, high_watermark)?;
-        self.at_log_start(asked.floor, log_start)?;
+        self.at_high_watermark(requested.floor, high_watermark)?;
+        self.at_log_start(requested.floor, log_start)?;
         ensure(log_start <= last_stable && last_stable <= high_watermark, || {
             format!("log start {log_start} ≤ last stable {last_stable} ≤ high watermark {high_watermark} does not hold")
         })?;
-        let mut next = records.first().map_or(asked.from, |first| first.offset);
-        ensure(next <= asked.from, || format!("a fetch from {} skipped to {next}", asked.from))?;
+        let mut next = records.first().map_or(requested.from, |first| first.offset);
+        ensure(next <= requested.from, || format!("a fetch from {} skipped to {next}", requested.from))?;
         for record in records {
             ensure(record.offset == next, || {
-                format!("in a fetch from {}, {} follows {}", asked.from, record.offset, next - 1)
+                format!("in a fetch from {}, {} follows {}", requested.from, record.offset, next - 1)
             })?;
             next += 1;
             self.saw(record)?;
         }
-        ensure(next <= high_watermark.max(asked.from), || {
+        ensure(next <= high_watermark.max(requested.from), || {
             format!("record {} was readable with the high watermark at {high_watermark}", next - 1)
         })?;
-        ensure(next > asked.from || records.is_empty(), || {
-            format!("a fetch from {} brought only records before it", asked.from)
+        ensure(next > requested.from || records.is_empty(), || {
+            format!("a fetch from {} brought only records before it", requested.from)
         })?;
-        let has_more = asked.from < high_watermark.min(asked.floor.high_watermark);
-        ensure(!(asked.alone && has_more && records.is_empty()), || {
-            format!("a fetch from {} brought nothing, with the high watermark at {high_watermark}", asked.from)
+        let has_more = requested.from < high_watermark.min(requested.floor.high_watermark);
+        ensure(!(requested.alone && has_more && records.is_empty()), || {
+            format!("a fetch from {} brought nothing, with the high watermark at {high_watermark}", requested.from)
         })
     }
 
     /// A fetch was refused because its offset is out of range.
-    pub fn out_of_range(&self, asked: FetchAsked) -> Verdict {
-        let may = asked.from < self.delete_asked || asked.from > asked.floor.high_watermark;
+    pub fn out_of_range(&self, requested: RequestedFetch) -> Verdict {
+        let may = requested.from < self.delete_requested || requested.from > requested.floor.high_watermark;
         ensure(may, || {
-            let Floor { high_watermark, .. } = asked.floor;
-            format!("offset {} was out of range, with the high watermark at {high_watermark} or above", asked.from)
+            let Floor { high_watermark, .. } = requested.floor;
+            format!("offset {} was out of range, with the high watermark at {high_watermark} or above", requested.from)
         })
     }
 
@@ -247,8 +247,8 @@ impl LogChecker {
         ensure(answered >= floor.log_start, || {
             format!("the log start went back from {} to {answered}", floor.log_start)
         })?;
-        ensure(answered <= self.delete_asked, || {
-            format!("the log starts at {answered}, and deletion was asked for below {} only", self.delete_asked)
+        ensure(answered <= self.delete_requested, || {
+            format!("the log starts at {answered}, and deletion was asked for below {} only", self.delete_requested)
         })
     }
 
@@ -262,7 +262,7 @@ impl LogChecker {
 
     /// DeleteRecords is about to ask for everything below `offset` to go.
     pub fn delete(&mut self, offset: i64) {
-        self.delete_asked = self.delete_asked.max(offset);
+        self.delete_requested = self.delete_requested.max(offset);
     }
 
     /// DeleteRecords was answered.
@@ -274,7 +274,7 @@ impl LogChecker {
 
     /// ListOffsets found `found` as the first record at or after `timestamp`.
     pub fn at_timestamp(&self, timestamp: i64, known: i64, found: Option<(i64, i64)>) -> Verdict {
-        let from = self.delete_asked;
+        let from = self.delete_requested;
         let first = self.seen.range(from..known.max(from)).find(|(_, seen)| seen.timestamp >= timestamp);
         match (first, found) {
             (Some((first, _)), None) => Err(format!("no record at or after time {timestamp}, but {first} is")),

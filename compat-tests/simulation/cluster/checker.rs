@@ -280,9 +280,9 @@ impl ClusterChecker {
 
     fn note_proposal(&mut self, cluster: &Cluster, state: &ReplicaState) {
         let sender = cluster.nodes[state.node].services().map(|services| services.metadata.broker_epoch());
-        let (Some(asked), Some(epoch)) = (state.partition.isr_proposal(), sender) else { return };
+        let (Some(requested), Some(epoch)) = (state.partition.isr_proposal(), sender) else { return };
         let sender = (BrokerId(cluster.nodes[state.node].id()), epoch);
-        let proposal = Proposal { sender, partition: state.partition.id(), asked };
+        let proposal = Proposal { sender, partition: state.partition.id(), asked: requested };
         if !self.proposals.contains(&proposal) {
             self.proposals.push_back(proposal);
         }
@@ -389,11 +389,11 @@ impl ClusterChecker {
     pub fn deleted(
         &self,
         cluster: &Cluster,
-        asked: (TopicPartition, usize),
+        requested: (TopicPartition, usize),
         before: &Option<InSync>,
         low_watermark: i64,
     ) -> Verdict {
-        let (tp, leader) = asked;
+        let (tp, leader) = requested;
         let leads = |known: &&InSync| known.leader.is_some_and(|id| node_of(id) == leader);
         let Some(known) = before.as_ref().filter(leads).filter(|_| *before == self.in_sync(tp)) else {
             return Ok(());

@@ -50,7 +50,7 @@ pub fn checked_partitions() -> impl Iterator<Item = TopicPartition> {
 
 impl CopyChecker {
     /// The stop is about to be ordered.
-    pub fn stop_asked(&mut self, source: &Cluster) {
+    pub fn stop_requested(&mut self, source: &Cluster) {
         for tp in checked_partitions() {
             self.ends_at_order.entry(tp).or_insert_with(|| source.checker.borrow().committed_end(tp));
         }

@@ -83,10 +83,10 @@ impl MoveChecker {
         self.runs_unanswered.push(now_ms);
     }
 
-    /// That order, sent at `asked_ms`, was accepted, and the checker has seen its effect.
-    pub fn run_accepted(&mut self, asked_ms: u64) {
+    /// That order, sent at `requested_ms`, was accepted, and the checker has seen its effect.
+    pub fn run_accepted(&mut self, requested_ms: u64) {
         self.runs_unanswered.pop();
-        self.run_asked_ms = asked_ms;
+        self.run_asked_ms = requested_ms;
         self.departures.clear();
     }
 
@@ -114,8 +114,8 @@ impl MoveChecker {
         self.forget_departures(&step);
         self.end_restarts(after);
         for (id, topic, now) in partitions(after) {
-            let is_asked = |(tp, replicas): &UserRequest| *tp == (topic, id.partition) && replicas.is_some();
-            if self.user_requests.iter().any(is_asked) || is_users(after, id, now) {
+            let is_requested = |(tp, replicas): &UserRequest| *tp == (topic, id.partition) && replicas.is_some();
+            if self.user_requests.iter().any(is_requested) || is_users(after, id, now) {
                 self.pinned.insert(id, run.now_ms());
             }
             let was = before.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
@@ -132,7 +132,8 @@ impl MoveChecker {
     fn forget_departures(&mut self, step: &Step<'_>) {
         let has_changed = takers(step.before) != takers(step.after);
         let may_be_gone = self.restarts.values().any(|restart| restart.may_be_gone(step.run));
-        let may_run = self.runs_unanswered.iter().any(|asked_ms| step.run.now_ms() < asked_ms + ORDER_DELAY_MAX_MS);
+        let may_run =
+            self.runs_unanswered.iter().any(|requested_ms| step.run.now_ms() < requested_ms + ORDER_DELAY_MAX_MS);
         if has_changed || may_be_gone || may_run {
             self.departures.clear();
         }
@@ -174,21 +175,21 @@ impl MoveChecker {
         let Change { id, topic, was, now } = *change;
         let was_users = is_users(step.before, id, was);
         let is_own = now.is_reassigning() && !is_users(step.after, id, now);
-        let asked = self.user_requests.iter().filter(|(tp, _)| *tp == (topic, id.partition));
-        let asked: Vec<_> = asked.map(|(_, replicas)| replicas.clone()).collect();
+        let requested = self.user_requests.iter().filter(|(tp, _)| *tp == (topic, id.partition));
+        let requested: Vec<_> = requested.map(|(_, replicas)| replicas.clone()).collect();
         let from = if now.is_reassigning() { held(now) } else { target(was) };
         let to = target(now);
         let is_cancelled = was.is_reassigning() && !now.is_reassigning() && sorted(&to) == sorted(&held(was));
-        if (!is_own && asked.contains(&Some(to.clone()))) || (is_cancelled && asked.contains(&None)) {
+        if (!is_own && requested.contains(&Some(to.clone()))) || (is_cancelled && requested.contains(&None)) {
             self.departures.retain(|(of, _)| *of != id);
             return Ok(());
         }
         // A user's request and a move of the controller may follow each other within one step.
         let is_one_change = now.partition_epoch == was.partition_epoch + 1;
-        let has_ended = !is_one_change && (!asked.is_empty() || sorted(&from) == sorted(&target(was)));
+        let has_ended = !is_one_change && (!requested.is_empty() || sorted(&from) == sorted(&target(was)));
         let is_untouched = to == target(was) && !is_own;
         ensure(!was_users || is_untouched || has_ended, || "the controller has touched a user's reassignment".into())?;
-        if !was_users && (is_one_change || asked.is_empty()) {
+        if !was_users && (is_one_change || requested.is_empty()) {
             check_in_sync(was, now, is_one_change)?;
         }
         if to == target(was) || is_cancelled {

@@ -111,8 +111,8 @@ impl Member {
         let sent_ms = self.client.run.now_ms();
         let epoch_then = self.client.cluster.coordinator_epoch(self.coordinator, self.group);
         let beat = match self.assigns {
-            Assigns::Partitions => self.ask_for_partitions().await,
-            Assigns::Tasks => self.ask_for_tasks().await,
+            Assigns::Partitions => self.request_partitions().await,
+            Assigns::Tasks => self.request_tasks().await,
         };
         let Some(beat) = beat else { return false };
         match beat.code {
@@ -141,7 +141,7 @@ impl Member {
         true
     }
 
-    async fn ask_for_partitions(&mut self) -> Option<Beat> {
+    async fn request_partitions(&mut self) -> Option<Beat> {
         let topics = || TOPICS.iter().map(|(name, _)| topic_name(name)).collect();
         let request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text(self.group)))
@@ -155,7 +155,7 @@ impl Member {
         Some(Beat { code: answer.error_code, epoch: answer.member_epoch, assigned })
     }
 
-    async fn ask_for_tasks(&mut self) -> Option<Beat> {
+    async fn request_tasks(&mut self) -> Option<Beat> {
         let joins = self.epoch == JOINS;
         let subtopologies = || TOPICS.iter().map(|(name, _)| subtopology(name)).collect();
         let of_topic = |name: &str| {

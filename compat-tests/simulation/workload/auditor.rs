@@ -12,7 +12,7 @@ use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
 
 use super::admin::{fetch_metadata, listed};
 use super::{committer, ledger};
-use crate::checkers::log::{FetchAnswer, FetchAsked};
+use crate::checkers::log::{FetchAnswer, RequestedFetch};
 use crate::checkers::{TOPICS, TopicPartition, topic_partitions};
 use crate::client::{Client, NOT_LEADING};
 use crate::cluster::Cluster;
@@ -173,7 +173,7 @@ impl Auditor {
         let end = self.offset_of(tp, -1).await?;
         note!(self.client, "{name} starts at {start}");
         self.fact(format!("end of {name}"), end.to_string());
-        let mut certain_from = self.client.run.checkers().log(tp).delete_asked();
+        let mut certain_from = self.client.run.checkers().log(tp).delete_requested();
         if self.client.cluster.is_single() {
             certain_from = start;
             let newest = self.offset_of(tp, -3).await?;
@@ -213,7 +213,7 @@ impl Auditor {
         let topic = self.client.named(tp.0);
         let how = FetchHow { wait_ms: 0, bytes_max: 200_000, isolation: 0, session: (0, -1), leader_epoch: -1 };
         let request = requests::fetch(how, &[(topic, tp.1, from)]);
-        let asked = FetchAsked { from, floor: self.client.floor(tp), alone: true };
+        let requested = RequestedFetch { from, floor: self.client.floor(tp), alone: true };
         let answer = self.client.ask(leader, topic.fetch_version(), request).await?;
         let partition = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
         if partition.error_code != code::NONE {
@@ -222,7 +222,7 @@ impl Auditor {
         }
         let raw = partition.records.clone().unwrap_or_default();
         let verdict = requests::fetched(partition)
-            .and_then(|answer| self.client.run.checkers().log(tp).fetched(asked, &answer).map(|()| answer));
+            .and_then(|answer| self.client.run.checkers().log(tp).fetched(requested, &answer).map(|()| answer));
         verdict.map_err(|message| self.client.judge_partition(tp, Err(message))).ok().map(|answer| (answer, raw))
     }
 }

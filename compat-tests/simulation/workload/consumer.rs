@@ -13,7 +13,7 @@ use kafka_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 use ottla::partitions::Partition;
 use rand::Rng;
 
-use crate::checkers::log::{FetchAsked, Floor};
+use crate::checkers::log::{Floor, RequestedFetch};
 use crate::checkers::{TopicPartition, ensure};
 use crate::client::{Client, NOT_LEADING};
 use crate::requests::{self, FetchHow, code, topic_name, version};
@@ -49,7 +49,7 @@ pub async fn run(mut client: Client) {
                 consumer.fetch(leader, tp, from).await;
             }
             (85..89, Some(leader)) if is_single => consumer.look_up(leader, tp).await,
-            (89..94, Some(leader)) if is_single => consumer.ask_epoch_end(leader, tp).await,
+            (89..94, Some(leader)) if is_single => consumer.query_epoch_end(leader, tp).await,
             (_, Some(leader)) => consumer.list(leader, tp).await,
             (_, None) => {}
         }
@@ -61,7 +61,7 @@ pub async fn run(mut client: Client) {
 pub fn check(
     client: &Client,
     tp: TopicPartition,
-    asked: FetchAsked,
+    requested: RequestedFetch,
     partition: PartitionData,
 ) -> Result<Option<i64>, String> {
     let mut checkers = client.run.checkers();
@@ -69,19 +69,19 @@ pub fn check(
     match partition.error_code {
         code::NONE => {}
         code::OFFSET_OUT_OF_RANGE => {
-            log.out_of_range(asked)?;
-            return Ok(Some(log.delete_asked().max(asked.from)));
+            log.out_of_range(requested)?;
+            return Ok(Some(log.delete_requested().max(requested.from)));
         }
-        code::OFFSET_NOT_AVAILABLE => return Ok(Some(asked.from)),
+        code::OFFSET_NOT_AVAILABLE => return Ok(Some(requested.from)),
         code => {
             client.expect("a fetch of a partition", code, &NOT_LEADING);
             return Ok(None);
         }
     }
     let answer = requests::fetched(partition)?;
-    let next = answer.records.last().map_or(asked.from, |last| last.offset + 1);
-    note!(client, "{tp:?} read {}..{next} below {}", asked.from, answer.high_watermark);
-    log.fetched(asked, &answer)?;
+    let next = answer.records.last().map_or(requested.from, |last| last.offset + 1);
+    note!(client, "{tp:?} read {}..{next} below {}", requested.from, answer.high_watermark);
+    log.fetched(requested, &answer)?;
     Ok(Some(next))
 }
 
@@ -139,8 +139,8 @@ impl Consumer {
             && !NOT_LEADING.contains(&partition.error_code)
             && !(then..=now).contains(&how.leader_epoch)
         {
-            let asked = how.leader_epoch;
-            let message = format!("a client that knows epoch {asked} was served in epoch {then} to {now}");
+            let requested = how.leader_epoch;
+            let message = format!("a client that knows epoch {requested} was served in epoch {then} to {now}");
             self.client.judge_partition(tp, Err(message));
         }
         if !self.client.cluster.is_single() {
@@ -148,7 +148,7 @@ impl Consumer {
         }
         let high_watermark = partition.high_watermark;
         let log_start = partition.log_start_offset;
-        match check(&self.client, tp, FetchAsked { from, floor, alone: true }, partition) {
+        match check(&self.client, tp, RequestedFetch { from, floor, alone: true }, partition) {
             Ok(Some(next)) => {
                 let said = self.said(node, tp);
                 said.high_watermark = said.high_watermark.max(high_watermark);
@@ -225,16 +225,16 @@ impl Consumer {
     }
 
     /// Asks where a past epoch ended.
-    async fn ask_epoch_end(&mut self, node: usize, tp: TopicPartition) {
+    async fn query_epoch_end(&mut self, node: usize, tp: TopicPartition) {
         let current = self.client.run.checkers().log(tp).floor().leader_epoch;
         if current == 0 {
             return;
         }
-        let asked = self.client.rng.random_range(0..current);
+        let requested = self.client.rng.random_range(0..current);
         let partition = OffsetForLeaderPartition::default()
             .with_partition(tp.1)
             .with_current_leader_epoch(current)
-            .with_leader_epoch(asked);
+            .with_leader_epoch(requested);
         let topic = OffsetForLeaderTopic::default().with_topic(topic_name(tp.0)).with_partitions(vec![partition]);
         let request = OffsetForLeaderEpochRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
         let Some(answer) = self.client.ask(node, version::OFFSET_FOR_LEADER_EPOCH, request).await else { return };
@@ -243,11 +243,11 @@ impl Consumer {
             let allowed = [code::NOT_LEADER, code::FENCED_EPOCH];
             return self.client.expect("OffsetForLeaderEpoch", end.error_code, &allowed);
         }
-        note!(self.client, "{tp:?} epoch {asked} ended with {} at {}", end.leader_epoch, end.end_offset);
+        note!(self.client, "{tp:?} epoch {requested} ended with {} at {}", end.leader_epoch, end.end_offset);
         let mut checkers = self.client.run.checkers();
         let log = checkers.log(tp);
-        let deleted_to = log.delete_asked();
-        let verdict = log.epochs.answered(asked, end.leader_epoch, end.end_offset, deleted_to);
+        let deleted_to = log.delete_requested();
+        let verdict = log.epochs.answered(requested, end.leader_epoch, end.end_offset, deleted_to);
         drop(checkers);
         self.client.judge_partition(tp, verdict);
     }

@@ -132,7 +132,7 @@ impl Migrator {
                 if migration.plan.stop == CutoverCommand::AfterClients && !std::mem::replace(&mut has_committed, true) {
                     self.commit_last().await;
                 }
-                migration.checker.borrow_mut().stop_asked(&migration.source);
+                migration.checker.borrow_mut().stop_requested(&migration.source);
                 is_ordered = self.order(&copy, MirrorAction::Stop { topics: all.clone(), force }).await;
             }
         }

@@ -113,11 +113,11 @@ impl Operator {
         if self.client.rng.random_bool(0.2) {
             orders.push((BALANCE_ONCE_FACTOR, SET, self.client.rng.random_range(2..=3).to_string()));
         }
-        let asked_ms = self.client.run.now_ms();
-        self.tell(|moves| moves.run_asked(asked_ms));
+        let requested_ms = self.client.run.now_ms();
+        self.tell(|moves| moves.run_asked(requested_ms));
         let is_accepted = self.order(orders).await;
         if is_accepted {
-            self.tell(|moves| moves.run_accepted(asked_ms));
+            self.tell(|moves| moves.run_accepted(requested_ms));
         }
         is_accepted
     }

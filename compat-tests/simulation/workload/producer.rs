@@ -233,7 +233,7 @@ impl IdempotentProducer {
     /// be so only one batch is sent at a time, or the second may come in before the first.
     async fn flush(&mut self, tp: TopicPartition) {
         let Some(node) = self.producer.client.leader(tp).await else { return };
-        let deleted_to = self.producer.client.run.checkers().log(tp).delete_asked();
+        let deleted_to = self.producer.client.run.checkers().log(tp).delete_requested();
         let sequence = self.sequences.entry(tp).or_default();
         let at_once = if sequence.acknowledged_end > deleted_to { sequence.pending.len() } else { 1 };
         let batches: Vec<Batch> = sequence.pending.iter().take(at_once).cloned().collect();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use rand::Rng;
 
 use super::consumer;
-use crate::checkers::log::FetchAsked;
+use crate::checkers::log::RequestedFetch;
 use crate::checkers::{TopicPartition, topic_partitions};
 use crate::client::Client;
 use crate::requests::{self, FetchHow, Named, code};
@@ -67,10 +67,10 @@ async fn poll(client: &mut Client, session: &mut Session) {
         session: (session.id, session.epoch),
         leader_epoch: -1,
     };
-    let asked = session.news(client);
+    let requested = session.news(client);
     let floors = client.run.checkers().floors();
     let version = if session.by_id { 17 } else { 12 };
-    let Some(answer) = client.ask(ONLY_BROKER, version, requests::fetch(how, &asked)).await else {
+    let Some(answer) = client.ask(ONLY_BROKER, version, requests::fetch(how, &requested)).await else {
         return session.reset(client);
     };
     if answer.error_code != code::NONE {
@@ -92,9 +92,9 @@ async fn poll(client: &mut Client, session: &mut Session) {
             let Some(tp) = tp else {
                 return client.judge(Err("a session answered a partition that it was not asked for".into()));
             };
-            let asked = FetchAsked { from: session.positions[&tp], floor: floors[&tp], alone: false };
-            match consumer::check(client, tp, asked, partition) {
-                Ok(next) => session.positions.insert(tp, next.unwrap_or(asked.from)),
+            let requested = RequestedFetch { from: session.positions[&tp], floor: floors[&tp], alone: false };
+            match consumer::check(client, tp, requested, partition) {
+                Ok(next) => session.positions.insert(tp, next.unwrap_or(requested.from)),
                 Err(message) => return client.judge_partition(tp, Err(message)),
             };
         }

@@ -39,15 +39,15 @@ pub async fn run(mut client: Client) {
 }
 
 fn request(proposal: &Proposal) -> AlterPartitionRequest {
-    let Proposal { sender: (sender, epoch), partition, asked } = proposal;
+    let Proposal { sender: (sender, epoch), partition, asked: requested } = proposal;
     let member = |(id, epoch): &(ottla::ids::BrokerId, i64)| {
         BrokerState::default().with_broker_id(BrokerId(id.0)).with_broker_epoch(*epoch)
     };
     let data = PartitionData::default()
         .with_partition_index(partition.partition)
-        .with_leader_epoch(asked.leader_epoch)
-        .with_new_isr_with_epochs(asked.isr.iter().map(member).collect())
-        .with_partition_epoch(asked.partition_epoch);
+        .with_leader_epoch(requested.leader_epoch)
+        .with_new_isr_with_epochs(requested.isr.iter().map(member).collect())
+        .with_partition_epoch(requested.partition_epoch);
     let topic = TopicData::default().with_topic_id(partition.topic.into()).with_partitions(vec![data]);
     AlterPartitionRequest::default()
         .with_broker_id(BrokerId(sender.0))

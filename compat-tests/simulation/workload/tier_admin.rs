@@ -181,8 +181,8 @@ async fn delete_records(client: &mut Client) {
     client.judge(cluster.tier_checker().check(&cluster, true));
     cluster.tier_checker().log(partition.id).into_iter().for_each(|log| log.deletable = log.deletable.max(before));
     client.judge(cluster.tier_checker().check(&cluster, true));
-    let asked = DeleteRecordsPartition::default().with_partition_index(tp.1).with_offset(before);
-    let topic = DeleteRecordsTopic::default().with_name(topic_name(tp.0)).with_partitions(vec![asked]);
+    let requested = DeleteRecordsPartition::default().with_partition_index(tp.1).with_offset(before);
+    let topic = DeleteRecordsTopic::default().with_name(topic_name(tp.0)).with_partitions(vec![requested]);
     let request = DeleteRecordsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let Some(answer) = client.ask(partition.node, version::DELETE_RECORDS, request).await else { return };
     let Some(result) = answer.topics.first().and_then(|topic| topic.partitions.first()) else { return };

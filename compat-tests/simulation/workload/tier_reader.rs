@@ -129,8 +129,13 @@ async fn fetch(client: &mut Client, partition: &TieredPartition, from: i64, isol
     Some(outcome.unwrap_or(Err(error)))
 }
 
-fn read(log: &mut CommittedLog, of: &TieredPartition, asked: (i64, i8), data: &PartitionData) -> Result<i64, String> {
-    let (from, isolation) = asked;
+fn read(
+    log: &mut CommittedLog,
+    of: &TieredPartition,
+    requested: (i64, i8),
+    data: &PartitionData,
+) -> Result<i64, String> {
+    let (from, isolation) = requested;
     // A follower may hear of a new local start before it hears of the first upload.
     if of.leads() {
         log.starts_at(data.log_start_offset, 0)?;

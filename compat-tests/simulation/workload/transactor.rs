@@ -210,7 +210,7 @@ impl Transactor {
             .with_v3_and_below_producer_id(ProducerId(self.identity.0))
             .with_v3_and_below_producer_epoch(self.identity.1)
             .with_v3_and_below_topics(vec![topic]);
-        self.ask_coordinator("AddPartitionsToTxn", 3, request, |answer| {
+        self.query_coordinator("AddPartitionsToTxn", 3, request, |answer| {
             let topic = answer.results_by_topic_v3_and_below.first();
             topic.and_then(|topic| topic.results_by_partition.first()).map_or(-1, |result| result.partition_error_code)
         })
@@ -219,7 +219,7 @@ impl Transactor {
     }
 
     /// Repeats a request to the coordinator until it is answered for good. `None` if that is a refusal.
-    async fn ask_coordinator<R: kafka_protocol::protocol::Request + Clone>(
+    async fn query_coordinator<R: kafka_protocol::protocol::Request + Clone>(
         &mut self,
         what: &str,
         version: i16,
@@ -258,7 +258,7 @@ impl Transactor {
                 .with_producer_id(ProducerId(self.identity.0))
                 .with_producer_epoch(self.identity.1)
                 .with_group_id(GroupId(text(self.id)));
-            if self.ask_coordinator("AddOffsetsToTxn", 3, request, |answer| answer.error_code).await.is_none() {
+            if self.query_coordinator("AddOffsetsToTxn", 3, request, |answer| answer.error_code).await.is_none() {
                 return Fate::Refused;
             }
         }
@@ -306,7 +306,7 @@ impl Transactor {
             .with_producer_epoch(self.identity.1)
             .with_committed(committed);
         let version = if self.keeps_epoch { 3 } else { 5 };
-        let Some(answer) = self.ask_coordinator("EndTxn", version, request, |answer| answer.error_code).await else {
+        let Some(answer) = self.query_coordinator("EndTxn", version, request, |answer| answer.error_code).await else {
             return false;
         };
         self.client.run.checkers().transactions.ended(name, committed);

@@ -171,9 +171,9 @@ fn a_backup_that_only_the_broker_sees_is_a_failure() {
 fn nobody_to_ask_is_said() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().to_str().unwrap();
-    let asked = run(&["backup", "--data-dir", path, "/nonexistent/backup"]);
-    assert_eq!(asked.status.code(), Some(2));
-    assert!(text(&asked.stderr).contains("cannot connect to a broker at"), "{}", text(&asked.stderr));
+    let requested = run(&["backup", "--data-dir", path, "/nonexistent/backup"]);
+    assert_eq!(requested.status.code(), Some(2));
+    assert!(text(&requested.stderr).contains("cannot connect to a broker at"), "{}", text(&requested.stderr));
 }
 
 #[test]

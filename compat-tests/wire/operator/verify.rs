@@ -173,8 +173,8 @@ fn on_changed_bytes(end: fn(Broker)) -> BTreeMap<&'static str, usize> {
     let broker = Broker::start(root.path());
     populate(&broker);
     let mut client = broker.client();
-    let asked = [("first", 3), ("second", 1), ("gone", 1)];
-    let topics: Vec<(Topic, i32)> = asked
+    let requested = [("first", 3), ("second", 1), ("gone", 1)];
+    let topics: Vec<(Topic, i32)> = requested
         .iter()
         .map(|(name, partitions)| {
             let topic = Topic { name: (*name).to_owned(), id: client.describe(name).topic_id };

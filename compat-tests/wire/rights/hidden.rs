@@ -100,9 +100,9 @@ fn a_streams_group_is_hidden_if_it_writes_to_a_hidden_topic() {
 #[test]
 fn share_group_offsets_do_not_reveal_the_id_of_a_hidden_topic() {
     let (broker, _, topics) = broker_with_topics();
-    let asked = topics.iter().map(|it| DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(it.wire()));
+    let requested = topics.iter().map(|it| DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(it.wire()));
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_id("g"));
-    let groups = vec![group.with_topics(Some(asked.collect()))];
+    let groups = vec![group.with_topics(Some(requested.collect()))];
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(groups);
     let response = log_in(broker.client(), "able").call(0, &request);
     let ids: Vec<_> = response.groups[0].topics.iter().map(|topic| topic.topic_id).collect();

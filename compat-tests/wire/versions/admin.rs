@@ -129,14 +129,14 @@ pub fn delete_acls(lab: &mut Lab, version: i16) {
 
 /// DescribeCluster 60: the one broker, where the client can reach it.
 pub fn describe_cluster(lab: &mut Lab, version: i16) {
-    for asked in [false, true] {
-        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(asked);
+    for requested in [false, true] {
+        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(requested);
         let response = lab.client.call(version, &request);
         assert_eq!((response.error_code, response.error_message.as_ref()), (code::NONE, None));
         assert_eq!(response.endpoint_type, 1);
         assert_eq!(response.cluster_id.len(), 22, "{:?}", response.cluster_id);
         assert_eq!(response.controller_id.0, lab.broker.node());
-        assert_eq!(response.cluster_authorized_operations, if asked { 8096 } else { i32::MIN });
+        assert_eq!(response.cluster_authorized_operations, if requested { 8096 } else { i32::MIN });
         let [broker] = &response.brokers[..] else { panic!("one broker") };
         assert_eq!(broker.broker_id.0, lab.broker.node());
         assert_eq!((broker.host.as_str(), broker.port), ("127.0.0.1", i32::from(lab.broker.address().port())));

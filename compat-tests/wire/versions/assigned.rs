@@ -285,9 +285,9 @@ fn alter(lab: &mut Lab, version: i16, group: &str, topic: &Topic, offset: i64) -
 /// Where the group is in partition 0, and how many records it has left there.
 fn progress(lab: &mut Lab, version: i16, group: &str, topic: &Topic) -> (i64, Option<i64>) {
     let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(topic.wire()).with_partitions(vec![0]);
-    let asked =
+    let requested =
         DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_id(group)).with_topics(Some(vec![topic]));
-    let answer = lab.client.call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]));
+    let answer = lab.client.call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested]));
     let group = &answer.groups[0];
     let partition = &group.topics[0].partitions[0];
     assert_eq!((group.error_code, partition.error_code), (code::NONE, code::NONE));

@@ -20,11 +20,11 @@ use crate::asks::{Topic, code, text, topic_name};
 pub fn elect_leaders(lab: &mut Lab, version: i16) {
     const NOT_NEEDED: i16 = 84;
     let topic = lab.topic(2);
-    let asked = |topic: &Topic, indexes: &[i32]| {
+    let requested = |topic: &Topic, indexes: &[i32]| {
         TopicPartitions::default().with_topic(topic.wire()).with_partitions(indexes.to_vec())
     };
     let named = ElectLeadersRequest::default()
-        .with_topic_partitions(Some(vec![asked(&topic, &[0, 1, 2]), asked(&Topic::unknown(), &[0])]))
+        .with_topic_partitions(Some(vec![requested(&topic, &[0, 1, 2]), requested(&Topic::unknown(), &[0])]))
         .with_timeout_ms(30_000);
     let unknown = code::UNKNOWN_TOPIC_OR_PARTITION;
     for election in if version >= 1 { vec![0, 1] } else { vec![0] } {
@@ -108,13 +108,13 @@ pub fn list_partition_reassignments(lab: &mut Lab, version: i16) {
 
 /// DescribeQuorum 55: one voter, which leads and has everything.
 pub fn describe_quorum(lab: &mut Lab, version: i16) {
-    let asked = |name: &str| {
+    let requested = |name: &str| {
         let partition = PartitionData::default().with_partition_index(0);
         let topic = TopicData::default().with_topic_name(topic_name(name)).with_partitions(vec![partition]);
         DescribeQuorumRequest::default().with_topics(vec![topic])
     };
     let node = lab.broker.node();
-    let response = lab.client.call(version, &asked("__cluster_metadata"));
+    let response = lab.client.call(version, &requested("__cluster_metadata"));
     assert_eq!((response.error_code, response.error_message.as_deref()), (code::NONE, Some("")), "empty, not absent");
     let partition = &response.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.leader_id.0), (code::NONE, node));
@@ -127,7 +127,7 @@ pub fn describe_quorum(lab: &mut Lab, version: i16) {
     assert_eq!(voter.replica_directory_id.is_nil(), version < 2, "voters are known by their directories");
     let ids: Vec<i32> = response.nodes.iter().map(|node| node.node_id.0).collect();
     assert_eq!(ids, if version >= 2 { vec![node] } else { vec![] });
-    let refused = lab.client.call(version, &asked("orders"));
+    let refused = lab.client.call(version, &requested("orders"));
     assert_eq!((refused.error_code, refused.topics[0].partitions[0].error_code), (0, 3));
 }
 

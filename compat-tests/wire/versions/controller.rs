@@ -82,25 +82,25 @@ fn unregister(lab: &mut Lab, id: i32) {
 /// BrokerRegistration 62: a new broker, the same again, another process under its number, and what is refused.
 pub fn broker_registration(lab: &mut Lab, version: i16) {
     let id = 70 + i32::from(version);
-    let asked = registration(lab, version, id, 1);
+    let requested = registration(lab, version, id, 1);
     let mut ask = |request: &BrokerRegistrationRequest| {
         let response = lab.client.call(version, request);
         assert_eq!(response.throttle_time_ms, 0);
         (response.error_code, response.broker_epoch)
     };
     if version < 2 {
-        assert_eq!(ask(&asked), (INVALID_REGISTRATION, -1), "a broker without a directory");
+        assert_eq!(ask(&requested), (INVALID_REGISTRATION, -1), "a broker without a directory");
         return;
     }
-    let (error, epoch) = ask(&asked);
+    let (error, epoch) = ask(&requested);
     assert_eq!(error, code::NONE);
-    assert_eq!(ask(&asked), (code::NONE, epoch), "the same life amends what it said");
-    assert_eq!(ask(&asked.clone().with_cluster_id(text("other"))), (INCONSISTENT_CLUSTER_ID, -1));
+    assert_eq!(ask(&requested), (code::NONE, epoch), "the same life amends what it said");
+    assert_eq!(ask(&requested.clone().with_cluster_id(text("other"))), (INCONSISTENT_CLUSTER_ID, -1));
     let too_old = Feature::default().with_name(text("metadata.version")).with_max_supported_version(20);
-    assert_eq!(ask(&asked.clone().with_features(vec![too_old])), (code::UNSUPPORTED_VERSION, -1));
-    let taken = asked.clone().with_broker_id(BrokerId(99));
+    assert_eq!(ask(&requested.clone().with_features(vec![too_old])), (code::UNSUPPORTED_VERSION, -1));
+    let taken = requested.clone().with_broker_id(BrokerId(99));
     assert_eq!(ask(&taken), (INVALID_REGISTRATION, -1), "the directory belongs to another broker");
-    let next = asked.clone().with_incarnation_id(KafkaUuid(2).into());
+    let next = requested.clone().with_incarnation_id(KafkaUuid(2).into());
     let (error, later) = ask(&next);
     assert_eq!((error, later > epoch), (code::NONE, true), "nobody has heard of the earlier life");
     let image = lab.broker.services().metadata.image();
@@ -209,14 +209,14 @@ pub fn alter_partition(lab: &mut Lab, version: i16) {
 /// AllocateProducerIds 67: blocks follow one another.
 pub fn allocate_producer_ids(lab: &mut Lab, version: i16) {
     let metadata = &lab.broker.services().metadata;
-    let asked = AllocateProducerIdsRequest::default()
+    let requested = AllocateProducerIdsRequest::default()
         .with_broker_id(BrokerId(lab.broker.node()))
         .with_broker_epoch(metadata.broker_epoch());
-    let first = lab.client.call(version, &asked);
+    let first = lab.client.call(version, &requested);
     assert_eq!((first.throttle_time_ms, first.error_code, first.producer_id_len), (0, code::NONE, 1000));
-    let second = lab.client.call(version, &asked);
+    let second = lab.client.call(version, &requested);
     assert_eq!(second.producer_id_start.0, first.producer_id_start.0 + 1000);
-    let stale = lab.client.call(version, &asked.with_broker_epoch(-1));
+    let stale = lab.client.call(version, &requested.with_broker_epoch(-1));
     assert_eq!((stale.error_code, stale.producer_id_len), (STALE_BROKER_EPOCH, 0));
 }
 
@@ -230,7 +230,7 @@ pub fn assign_replicas_to_dirs(lab: &mut Lab, version: i16) {
         let replica = |index: &i32| Replica::default().with_partition_index(*index);
         Replicas::default().with_topic_id(topic.id).with_partitions(indexes.iter().map(replica).collect())
     };
-    let asked = AssignReplicasToDirsRequest::default()
+    let requested = AssignReplicasToDirsRequest::default()
         .with_broker_id(BrokerId(lab.broker.node()))
         .with_broker_epoch(metadata.broker_epoch())
         .with_directories(vec![
@@ -238,7 +238,7 @@ pub fn assign_replicas_to_dirs(lab: &mut Lab, version: i16) {
                 .with_id(known)
                 .with_topics(vec![replicas(&topic, &[0, 5]), replicas(&Topic::unknown(), &[0])]),
         ]);
-    let response = lab.client.call(version, &asked);
+    let response = lab.client.call(version, &requested);
     assert_eq!((response.throttle_time_ms, response.error_code), (0, code::NONE));
     assert_eq!((response.directories.len(), response.directories[0].id), (1, known));
     let codes: Vec<Vec<i16>> = response.directories[0]
@@ -247,7 +247,7 @@ pub fn assign_replicas_to_dirs(lab: &mut Lab, version: i16) {
         .map(|topic| topic.partitions.iter().map(|one| one.error_code).collect())
         .collect();
     assert_eq!(codes, [vec![code::NONE, code::UNKNOWN_TOPIC_OR_PARTITION], vec![UNKNOWN_TOPIC_ID]]);
-    assert_eq!(lab.client.call(version, &asked.with_broker_epoch(-1)).error_code, STALE_BROKER_EPOCH);
+    assert_eq!(lab.client.call(version, &requested.with_broker_epoch(-1)).error_code, STALE_BROKER_EPOCH);
 
     // A broker that has no replica of it.
     let epoch = registered(lab, 80, 1);

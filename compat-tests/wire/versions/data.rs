@@ -122,15 +122,15 @@ pub fn list_offsets(lab: &mut Lab, version: i16) {
         (start + 12, 1, -1, -1),
     ];
     for isolation in if version >= 2 { vec![0, 1] } else { vec![0] } {
-        for (asked, since, offset, timestamp) in table {
-            let request = asks::list_offsets(&topic, 0, asked).with_isolation_level(isolation);
+        for (requested, since, offset, timestamp) in table {
+            let request = asks::list_offsets(&topic, 0, requested).with_isolation_level(isolation);
             let response = lab.client.call(version, &request);
             let found = &response.topics[0].partitions[0];
             let seen = (found.error_code, found.offset, found.timestamp);
             let expected = if version >= since { (code::NONE, offset, timestamp) } else { (35, -1, -1) };
-            assert_eq!(seen, expected, "timestamp {asked} in v{version}");
+            assert_eq!(seen, expected, "timestamp {requested} in v{version}");
             let has_epoch = version >= 4 && seen.1 >= 0;
-            assert_eq!(found.leader_epoch, if has_epoch { epoch } else { -1 }, "timestamp {asked} in v{version}");
+            assert_eq!(found.leader_epoch, if has_epoch { epoch } else { -1 }, "timestamp {requested} in v{version}");
         }
     }
     let empty = lab.client.call(version, &asks::list_offsets(&topic, 1, 0)).topics[0].partitions[0].clone();
@@ -197,10 +197,10 @@ pub fn offset_for_leader_epoch(lab: &mut Lab, version: i16) {
     let topic = lab.topic(1);
     lab.client.append(&topic, 0, Batch::of(&["a", "b", "c"]).bytes());
     let epoch = lab.client.describe(&topic.name).partitions[0].leader_epoch;
-    let mut ask = |partition, asked, current| -> (i16, i32, i64) {
+    let mut ask = |partition, requested, current| -> (i16, i32, i64) {
         let partition = OffsetForLeaderPartition::default()
             .with_partition(partition)
-            .with_leader_epoch(asked)
+            .with_leader_epoch(requested)
             .with_current_leader_epoch(current);
         let wanted = OffsetForLeaderTopic::default().with_topic(topic.wire()).with_partitions(vec![partition]);
         let request = OffsetForLeaderEpochRequest::default().with_topics(vec![wanted]);

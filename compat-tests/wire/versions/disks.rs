@@ -71,8 +71,8 @@ pub fn alter_replica_log_dirs(lab: &mut Lab, version: i16) {
     let topic = lab.topic(1);
     let home = describe(&mut lab.client, 4, None).log_dir.to_string();
     let mut alter = |path: &str, topic: &Topic, index: i32| {
-        let asked = AlterReplicaLogDirTopic::default().with_name(topic.wire()).with_partitions(vec![index]);
-        let directory = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![asked]);
+        let requested = AlterReplicaLogDirTopic::default().with_name(topic.wire()).with_partitions(vec![index]);
+        let directory = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![requested]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
         let response = lab.client.call(version, &request);
         assert_eq!((response.throttle_time_ms, response.results.len()), (0, 1));
@@ -96,11 +96,11 @@ pub fn describe_producers(lab: &mut Lab, version: i16) {
     let topic = lab.topic(2);
     let id = lab.client.producer_id();
     lab.client.append(&topic, 0, Batch::at(LONG_AGO_MS, &["a", "b"]).from(id, 0, 0).bytes());
-    let asked = |topic: &Topic, indexes: &[i32]| {
+    let requested = |topic: &Topic, indexes: &[i32]| {
         TopicRequest::default().with_name(topic.wire()).with_partition_indexes(indexes.to_vec())
     };
     let bad = Topic { name: "a b".to_owned(), ..Topic::unknown() };
-    let topics = vec![asked(&topic, &[0, 1, 2]), asked(&Topic::unknown(), &[0]), asked(&bad, &[0])];
+    let topics = vec![requested(&topic, &[0, 1, 2]), requested(&Topic::unknown(), &[0]), requested(&bad, &[0])];
     let response = lab.client.call(version, &DescribeProducersRequest::default().with_topics(topics));
     assert_eq!(response.throttle_time_ms, 0);
     let codes: Vec<Vec<i16>> =

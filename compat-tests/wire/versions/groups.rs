@@ -65,9 +65,9 @@ pub fn offset_commit(lab: &mut Lab, version: i16) {
     let mut send = |request: &OffsetCommitRequest| -> Vec<i16> {
         let response = lab.client.call(version, request);
         assert_eq!((response.throttle_time_ms, response.topics.len()), (0, request.topics.len()));
-        for (asked, answered) in request.topics.iter().zip(&response.topics) {
-            assert_eq!(answered.unknown_tagged_fields, asked.unknown_tagged_fields, "the ids come back");
-            assert_eq!(answered.name, if version >= TOPIC_IDS { text("").into() } else { asked.name.clone() });
+        for (requested, answered) in request.topics.iter().zip(&response.topics) {
+            assert_eq!(answered.unknown_tagged_fields, requested.unknown_tagged_fields, "the ids come back");
+            assert_eq!(answered.name, if version >= TOPIC_IDS { text("").into() } else { requested.name.clone() });
         }
         response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|part| part.error_code)).collect()
     };
@@ -191,9 +191,9 @@ pub fn offset_delete(lab: &mut Lab, version: i16) {
     let missing = code::UNKNOWN_TOPIC_OR_PARTITION;
     assert_eq!(delete("nobody", &[(&topic, &[0])]), (code::GROUP_ID_NOT_FOUND, vec![]));
     assert_eq!(delete("", &[(&topic, &[0])]), (code::INVALID_GROUP_ID, vec![]));
-    let asked: &[(&Topic, &[i32])] = &[(&unknown, &[0]), (&topic, &[1, 0, 7])];
+    let requested: &[(&Topic, &[i32])] = &[(&unknown, &[0]), (&topic, &[1, 0, 7])];
     let expected = vec![(0, missing), (1, code::NONE), (0, code::NONE), (7, missing)];
-    assert_eq!(delete(&group, asked), (code::NONE, expected));
+    assert_eq!(delete(&group, requested), (code::NONE, expected));
     assert_eq!(delete(&group, &[(&topic, &[0])]), (code::NONE, vec![(0, code::NONE)]), "there is nothing left of it");
     assert_eq!(committed(&mut lab.client, &group, &topic).0, -1);
 }
@@ -373,8 +373,11 @@ pub fn leave_group(lab: &mut Lab, version: i16) {
     let codes: Vec<i16> = response.members.iter().map(|member| member.error_code).collect();
     let unknown = code::UNKNOWN_MEMBER_ID;
     assert_eq!(codes, [unknown, code::FENCED_INSTANCE_ID, unknown, code::NONE, unknown]);
-    for (asked, answer) in members.iter().zip(&response.members) {
-        assert_eq!((&answer.member_id, &answer.group_instance_id), (&asked.member_id, &asked.group_instance_id));
+    for (requested, answer) in members.iter().zip(&response.members) {
+        assert_eq!(
+            (&answer.member_id, &answer.group_instance_id),
+            (&requested.member_id, &requested.group_instance_id)
+        );
     }
     let nameless = client.call(version, &request.with_group_id(group_id("")));
     assert_eq!((nameless.error_code, nameless.members.len()), (code::INVALID_GROUP_ID, 0));
@@ -383,17 +386,17 @@ pub fn leave_group(lab: &mut Lab, version: i16) {
 /// DescribeGroups 15: a group with its member, and one that is not there.
 pub fn describe_groups(lab: &mut Lab, version: i16) {
     let member = stable(lab, Some("instance"));
-    for asked in [false, version >= 3] {
+    for requested in [false, version >= 3] {
         let request = DescribeGroupsRequest::default()
             .with_groups(vec![group_id(&member.group), group_id("nobody"), group_id(&member.group)])
-            .with_include_authorized_operations(asked);
+            .with_include_authorized_operations(requested);
         let response = lab.client.call(version, &request);
         let [group, nobody, again] = &response.groups[..] else { panic!("three groups") };
         assert_eq!(again, group, "as often as it is named");
         assert_eq!((group.error_code, group.group_id.as_str()), (code::NONE, &*member.group));
         let kind = (group.group_state.as_str(), group.protocol_type.as_str(), group.protocol_data.as_str());
         assert_eq!(kind, ("Stable", "consumer", "range"));
-        assert_eq!(group.authorized_operations, if asked { 3400 } else { i32::MIN });
+        assert_eq!(group.authorized_operations, if requested { 3400 } else { i32::MIN });
         let [shown] = &group.members[..] else { panic!("one member") };
         assert_eq!((shown.member_id.as_str(), shown.client_id.as_str()), (&*member.id, "wire"));
         assert_eq!(shown.client_host.as_str(), "/127.0.0.1");

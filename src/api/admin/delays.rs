@@ -14,22 +14,22 @@ use ottla_config::queues::delay_target;
 use ottla_metadata::ResourceKind;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn of_topic(ctx: &Context, asked: DelaysRequest) -> Result<Vec<DelayedPartition>, ApiError> {
-    ctx.require(Operation::Describe, ResourceType::Topic, &asked.topic)?;
-    Ok(delayed_partitions(&ctx.services).into_iter().filter(|delayed| delayed.topic == asked.topic).collect())
+pub(super) async fn of_topic(ctx: &Context, requested: DelaysRequest) -> Result<Vec<DelayedPartition>, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Topic, &requested.topic)?;
+    Ok(delayed_partitions(&ctx.services).into_iter().filter(|delayed| delayed.topic == requested.topic).collect())
 }
 
 /// A client that may list the ACLs needs all of these topics to know who can write to the target.
-pub(super) async fn sources(ctx: &Context, asked: DelaySourcesRequest) -> Result<Vec<String>, ApiError> {
+pub(super) async fn sources(ctx: &Context, requested: DelaySourcesRequest) -> Result<Vec<String>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let settings = &ctx.services.metadata.image().settings;
     let route = |name: &str| Some((name.to_owned(), delay_target(&settings.of(ResourceKind::Topic, name))?.to_owned()));
-    Ok(sources_among(settings.names(ResourceKind::Topic).filter_map(route).collect(), &asked.target))
+    Ok(sources_among(settings.names(ResourceKind::Topic).filter_map(route).collect(), &requested.target))
 }
 
-pub(super) async fn of_group(ctx: &Context, asked: ShareRetriesRequest) -> Result<ShareRetries, ApiError> {
-    ctx.require(Operation::Describe, ResourceType::Group, &asked.group)?;
-    let all = retries_of(&ctx.services.share_groups, Some(&asked.group)).into_iter();
+pub(super) async fn of_group(ctx: &Context, requested: ShareRetriesRequest) -> Result<ShareRetries, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Group, &requested.group)?;
+    let all = retries_of(&ctx.services.share_groups, Some(&requested.group)).into_iter();
     let shown = all.filter(|partition| ctx.may(Operation::Describe, ResourceType::Topic, &partition.topic));
     let mut sum = ShareRetries { is_complete: true, ..ShareRetries::default() };
     shown.for_each(|partition| sum.add(partition.retries));

@@ -15,50 +15,50 @@ use ottla_broker::diagnostics::groups::{keep_lag_history, lag_history};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// For clients that predate pages.
-pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
-    let request = GroupPageRequest { topic: question.topic, limit: usize::MAX, ..GroupPageRequest::default() };
+pub(super) async fn list(ctx: &Context, query: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
+    let request = GroupPageRequest { topic: query.topic, limit: usize::MAX, ..GroupPageRequest::default() };
     Ok(page(ctx, request).await?.into())
 }
 
-pub(super) async fn page(ctx: &Context, question: GroupPageRequest) -> Result<GroupPage, ApiError> {
+pub(super) async fn page(ctx: &Context, request: GroupPageRequest) -> Result<GroupPage, ApiError> {
     let access = ctx.access();
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
-    let only = question.topic.as_deref();
+    let only = request.topic.as_deref();
     if only.is_some_and(|topic| !may(ResourceType::Topic, topic)) {
         return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "Describe permission on the topic is required"));
     }
     let may_list = may(ResourceType::Cluster, CLUSTER_NAME);
     let groups = |group: &str| may_list || may(ResourceType::Group, group);
     let topics = |topic: &str| only.map_or_else(|| may(ResourceType::Topic, topic), |only| only == topic);
-    Ok(ctx.services.group_lags.page(&question, &groups, &topics).await)
+    Ok(ctx.services.group_lags.page(&request, &groups, &topics).await)
 }
 
-pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Option<GroupDetails>, ApiError> {
+pub(super) async fn inspect(ctx: &Context, request: InspectGroup) -> Result<Option<GroupDetails>, ApiError> {
     let access = ctx.access();
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
-    ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
+    ctx.require(Operation::Describe, ResourceType::Group, &request.group)?;
     let topics = |topic: &str| may(ResourceType::Topic, topic);
-    Ok(ctx.services.group_lags.inspect(&question.group, &topics).await?)
+    Ok(ctx.services.group_lags.inspect(&request.group, &topics).await?)
 }
 
 /// A coordinator without a console of its own starts sampling at the first request.
-pub(super) async fn history(ctx: &Context, question: LagHistoryRequest) -> Result<Vec<(i64, i64)>, ApiError> {
-    ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
+pub(super) async fn history(ctx: &Context, request: LagHistoryRequest) -> Result<Vec<(i64, i64)>, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Group, &request.group)?;
     let services = Arc::clone(&ctx.services);
     ctx.services.env.spawn(async move { keep_lag_history(&services.group_lags).await });
     let access = ctx.access();
     let topics = |topic: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, ResourceType::Topic, topic));
-    Ok(lag_history(&ctx.services.group_lags, &question.group, &topics))
+    Ok(lag_history(&ctx.services.group_lags, &request.group, &topics))
 }
 
 /// Only brokers ask this.
-pub(super) async fn unread(ctx: &Context, question: FindUnread) -> Result<Vec<Option<UnreadRecords>>, ApiError> {
+pub(super) async fn unread(ctx: &Context, request: FindUnread) -> Result<Vec<Option<UnreadRecords>>, ApiError> {
     ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
     let image = ctx.services.metadata.image();
     let by_id = |(topic, partition, offset): &(String, PartitionIndex, Offset)| {
         let topic = image.topics.by_name(topic).map_or(KafkaUuid::ZERO, |topic| topic.id);
         (TopicIdPartition { topic, partition: *partition }, *offset)
     };
-    let positions: Vec<_> = question.positions.iter().map(by_id).collect();
+    let positions: Vec<_> = request.positions.iter().map(by_id).collect();
     Ok(ctx.services.group_lags.unread.find(&positions).await)
 }

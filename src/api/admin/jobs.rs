@@ -91,8 +91,8 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
 /// Asks the leaders where the partitions end.
 async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
     let client = own_client(services);
-    let asked = client.ask_all(&LedEndsRequest { topic_id: topic.id.to_string() }).await;
-    let answers = asked.map_err(api_error)?.answers;
+    let requested = client.ask_all(&LedEndsRequest { topic_id: topic.id.to_string() }).await;
+    let answers = requested.map_err(api_error)?.answers;
     let mut ends: Vec<JobEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
     // Of two brokers that take themselves for the leader, the one with the later epoch counts.
     ends.sort_by_key(|end| end.epoch);
@@ -104,9 +104,9 @@ async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset,
     (0..topic.partitions.len() as i32).map(end_of).collect()
 }
 
-pub(super) async fn led_ends(ctx: &Context, asked: LedEndsRequest) -> Result<Vec<JobEnd>, ApiError> {
+pub(super) async fn led_ends(ctx: &Context, requested: LedEndsRequest) -> Result<Vec<JobEnd>, ApiError> {
     let image = ctx.services.metadata.image();
-    let Some(topic) = KafkaUuid::parse(&asked.topic_id).and_then(|id| image.topics.by_id(id)) else {
+    let Some(topic) = KafkaUuid::parse(&requested.topic_id).and_then(|id| image.topics.by_id(id)) else {
         return Ok(Vec::new());
     };
     if ctx.access().is_some_and(|access| !access.allows_found(Operation::Describe, &topic.name)) {
@@ -117,14 +117,14 @@ pub(super) async fn led_ends(ctx: &Context, asked: LedEndsRequest) -> Result<Vec
     Ok(led.map(|(partition, (end, epoch))| JobEnd { partition, end, epoch }).collect())
 }
 
-pub(super) async fn list(ctx: &Context, asked: JobsRequest) -> Result<JobList, ApiError> {
+pub(super) async fn list(ctx: &Context, requested: JobsRequest) -> Result<JobList, ApiError> {
     let image = ctx.services.metadata.image();
     ctx.services.reconciled().await;
     let is_in_effect = ctx.services.partitions.reconciled() >= image.index.next_offset;
-    let ids = asked.id.map_or(1..=u32::MAX, |id| id..=id);
+    let ids = requested.id.map_or(1..=u32::MAX, |id| id..=id);
     let all = JobPageRequest { with_hashes: true, ..JobPageRequest::default() };
     let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
-    if next.is_some() && asked.id.is_none() {
+    if next.is_some() && requested.id.is_none() {
         let why = "the list of erasure and encryption jobs is too large for one response, and this `ottla` CLI does \
             not support pagination. Use a CLI of the same version as the broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
@@ -132,8 +132,9 @@ pub(super) async fn list(ctx: &Context, asked: JobsRequest) -> Result<JobList, A
     Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })
 }
 
-pub(super) async fn page(ctx: &Context, asked: JobPageRequest) -> Result<JobPage, ApiError> {
-    page_of(ctx, &ctx.services.metadata.image(), asked.after.saturating_add(1)..=u32::MAX, &asked, PAGE_BYTES).await
+pub(super) async fn page(ctx: &Context, requested: JobPageRequest) -> Result<JobPage, ApiError> {
+    page_of(ctx, &ctx.services.metadata.image(), requested.after.saturating_add(1)..=u32::MAX, &requested, PAGE_BYTES)
+        .await
 }
 
 /// The jobs among `ids` that the client asks for and may know. It ends after it has passed about `bytes_max`.
@@ -141,7 +142,7 @@ async fn page_of(
     ctx: &Context,
     image: &ClusterImage,
     ids: RangeInclusive<u32>,
-    asked: &JobPageRequest,
+    requested: &JobPageRequest,
     bytes_max: usize,
 ) -> Result<JobPage, ApiError> {
     let archived = archived_up_to(image);
@@ -156,7 +157,7 @@ async fn page_of(
         }
         last_id = facts.id;
         bytes += 500 + 35 * facts.hashes.len() + 50 * facts.ends.len() + 200 * facts.nodes.len();
-        jobs.extend(visible_facts(ctx, facts, asked).map(|facts| (last_id, facts)));
+        jobs.extend(visible_facts(ctx, facts, requested).map(|facts| (last_id, facts)));
         ControlFlow::Continue(())
     };
     visit_archive(&ctx.services, *ids.start()..=archived.min(*ids.end()), &mut visit).await?;
@@ -167,7 +168,7 @@ async fn page_of(
     let last = next.unwrap_or(*ids.end()).min(archived);
     for state in image.orders.iter().filter(|state| (*ids.start()..=last).contains(&state.order.id)) {
         if let Entry::Vacant(entry) = jobs.entry(state.order.id)
-            && let Some(facts) = visible_facts(ctx, facts_of(image, state), asked)
+            && let Some(facts) = visible_facts(ctx, facts_of(image, state), requested)
         {
             entry.insert(facts);
         }
@@ -176,21 +177,22 @@ async fn page_of(
 }
 
 /// `facts` without what the client has not asked for or may not know.
-fn visible_facts(ctx: &Context, mut facts: JobDetails, asked: &JobPageRequest) -> Option<JobDetails> {
+fn visible_facts(ctx: &Context, mut facts: JobDetails, requested: &JobPageRequest) -> Option<JobDetails> {
     let may_know = match facts.topic_id.is_empty() {
         true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
         false => ctx.may(Operation::Describe, ResourceType::Topic, &facts.topic),
     };
-    let is_asked =
-        asked.topics.is_empty() || asked.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
-    let is_broker = || asked.is_for_mirror && ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
-    if !asked.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) || is_broker()) {
+    let is_requested =
+        requested.topics.is_empty() || requested.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
+    let is_broker =
+        || requested.is_for_mirror && ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    if !requested.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) || is_broker()) {
         (facts.salt, facts.hashes) = Default::default();
     }
-    if !asked.with_hashes {
+    if !requested.with_hashes {
         facts.ends = Vec::new();
     }
-    (may_know && is_asked).then_some(facts)
+    (may_know && is_requested).then_some(facts)
 }
 
 pub(super) async fn keys(ctx: &Context, _: KeysRequest) -> Result<NodeKeys, ApiError> {

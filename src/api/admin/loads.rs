@@ -31,10 +31,13 @@ pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsRequest) -> Result<Vec
     Ok(sums.await)
 }
 
-pub(super) async fn of_partitions(ctx: &Context, asked: PartitionLoadsRequest) -> Result<Vec<PartitionLoad>, ApiError> {
-    ctx.require(Operation::Describe, ResourceType::Topic, &asked.topic)?;
+pub(super) async fn of_partitions(
+    ctx: &Context,
+    requested: PartitionLoadsRequest,
+) -> Result<Vec<PartitionLoad>, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Topic, &requested.topic)?;
     let services = ctx.services.clone();
-    let Some(topic) = services.metadata.image().topics.by_name(&asked.topic).map(|topic| topic.id) else {
+    let Some(topic) = services.metadata.image().topics.by_name(&requested.topic).map(|topic| topic.id) else {
         return Ok(Vec::new());
     };
     let loads =

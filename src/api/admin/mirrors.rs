@@ -56,13 +56,13 @@ pub(super) async fn report(ctx: &Context, _: MirrorsRequest) -> Result<MirrorsRe
 }
 
 /// Needs no permission: only a process itself knows its incarnation.
-pub(super) async fn membership(ctx: &Context, asked: MembershipRequest) -> Result<bool, ApiError> {
+pub(super) async fn membership(ctx: &Context, requested: MembershipRequest) -> Result<bool, ApiError> {
     let metadata = &ctx.services.metadata;
-    let is_registered = metadata.image().brokers.iter().any(|broker| broker.incarnation.0 == asked.incarnation);
-    Ok(is_registered || metadata.incarnation().0 == asked.incarnation)
+    let is_registered = metadata.image().brokers.iter().any(|broker| broker.incarnation.0 == requested.incarnation);
+    Ok(is_registered || metadata.incarnation().0 == requested.incarnation)
 }
 
-pub(super) async fn takeover(ctx: &Context, asked: TakeoverRequest) -> Result<Takeover, ApiError> {
+pub(super) async fn takeover(ctx: &Context, requested: TakeoverRequest) -> Result<Takeover, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let image = ctx.services.metadata.image();
     let taken = |(name, note): (&str, MirroredTopic)| {
@@ -86,7 +86,7 @@ pub(super) async fn takeover(ctx: &Context, asked: TakeoverRequest) -> Result<Ta
     }
     let mut deleted = Vec::new();
     let mut copies = Vec::new();
-    for (name, _) in MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == asked.cluster_id) {
+    for (name, _) in MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == requested.cluster_id) {
         let gone =
             MirroredTopic::all(&image, name).filter(|(_, note)| image.topics.by_id(KafkaUuid(note.id)).is_none());
         deleted.extend(gone.filter_map(taken));

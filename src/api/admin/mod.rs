@@ -34,7 +34,7 @@ use ottla_admin::clients::ClientsRequest;
 use ottla_admin::connect::{ChangeConnector, DescribeConnector, ListConnectClusters, ListConnectors};
 use ottla_admin::damage::SkipDamaged;
 use ottla_admin::delays::{DelaySourcesRequest, DelaysRequest, ShareProblemsRequest, ShareRetriesRequest};
-use ottla_admin::framing::{ADMIN_API, ANSWER_BYTES_MAX, AnswerHead, QUESTION_BYTES_MAX, split_question};
+use ottla_admin::framing::{ADMIN_API, ANSWER_BYTES_MAX, AnswerHead, REQUEST_BYTES_MAX, split_request};
 use ottla_admin::group_pages::GroupPageRequest;
 use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryRequest, ListGroupOverviews};
 use ottla_admin::jobs::{JobPageRequest, JobsRequest, KeysRequest, LedEndsRequest, StartJob};
@@ -103,7 +103,7 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
     ctx.spent.as_deref().inspect(|spent| spent.pause());
     let env = ctx.services.env.clone();
     let answering = async move {
-        let answer = match split_question(&body).filter(|_| body.len() <= QUESTION_BYTES_MAX) {
+        let answer = match split_request(&body).filter(|_| body.len() <= REQUEST_BYTES_MAX) {
             Some((name, json)) => timed(ctx.spent.as_deref(), Box::pin(route(&ctx, name, json))).await,
             None => Err(ApiError::new(ErrorCode::InvalidRequest, "the request is malformed or too large")),
         };

@@ -9,11 +9,11 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 /// The conditions whose details name damaged replicas.
 const NAMING_REPLICAS: [&str; 3] = ["records_unreadable", "replica_damaged", "index_damaged"];
 
-pub(super) async fn status(ctx: &Context, asked: NodeStatusRequest) -> Result<Option<NodeReport>, ApiError> {
+pub(super) async fn status(ctx: &Context, requested: NodeStatusRequest) -> Result<Option<NodeReport>, ApiError> {
     if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         return Ok(None);
     }
-    let report = ctx.services.node_reporter.get().and_then(|report| report(asked));
+    let report = ctx.services.node_reporter.get().and_then(|report| report(requested));
     let not_running = || ApiError::new(ErrorCode::BrokerNotAvailable, "the broker is starting or shutting down");
     let mut report = report.ok_or_else(not_running)?.await;
     let cluster = &mut report.cluster;

@@ -22,16 +22,16 @@ const START_RETRIES: u32 = 5;
 /// How long this broker's metadata may take to show such a change.
 const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 
-pub(super) async fn answer(ctx: &Context, asked: TierRequest) -> Result<TierReport, ApiError> {
+pub(super) async fn answer(ctx: &Context, requested: TierRequest) -> Result<TierReport, ApiError> {
     let may_describe = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
-    asked.topic.iter().try_for_each(|topic| ctx.require(Operation::Describe, ResourceType::Topic, topic))?;
+    requested.topic.iter().try_for_each(|topic| ctx.require(Operation::Describe, ResourceType::Topic, topic))?;
     let image = ctx.services.metadata.image();
-    let mut topics = match asked.topic.as_deref().map(|name| image.topics.by_name(name)) {
+    let mut topics = match requested.topic.as_deref().map(|name| image.topics.by_name(name)) {
         Some(None) => Vec::new(),
         named => survey_tier(&ctx.services, named.flatten().map(|topic| topic.id)),
     };
     topics.retain(|topic| may_describe(&topic.name));
-    let of_one = topics.first_mut().filter(|_| asked.topic.is_some());
+    let of_one = topics.first_mut().filter(|_| requested.topic.is_some());
     let may_see_bucket = |_: &_| ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     Ok(TierReport {
         bucket: survey_bucket(&ctx.services).filter(may_see_bucket),
@@ -40,13 +40,13 @@ pub(super) async fn answer(ctx: &Context, asked: TierRequest) -> Result<TierRepo
     })
 }
 
-pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<RebuildProgress, ApiError> {
+pub(super) async fn rebuild(ctx: &Context, requested: RebuildTier) -> Result<RebuildProgress, ApiError> {
     ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
     let mut images = ctx.services.metadata.watch();
     let mut retries_left = START_RETRIES;
     let mut image = ctx.services.metadata.image();
-    while asked.starts
+    while requested.starts
         && let Err(why) = start_rebuild(ctx, &image).await
     {
         // The cluster renews its claim on the bucket, for example at startup. That invalidates the request.

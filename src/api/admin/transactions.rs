@@ -27,12 +27,12 @@ const UNDER_WAY: [TransactionState; 3] =
 const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Takes the lock of each hosted partition once, on a blocking thread.
-pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesRequest) -> Result<UnstableWrites, ApiError> {
+pub(super) async fn unstable(ctx: &Context, requested: UnstableWritesRequest) -> Result<UnstableWrites, ApiError> {
     let of_task = ctx.clone();
     let found = ctx.services.env.blocking(move || {
         let ctx = &of_task;
         let image = of_task.services.metadata.image();
-        let hosted = match asked.topics {
+        let hosted = match requested.topics {
             None => ctx.services.partitions.all(),
             Some(names) => {
                 let ids: BTreeSet<_> = names.iter().filter_map(|name| Some(image.topics.by_name(name)?.id)).collect();
@@ -52,18 +52,18 @@ pub(super) async fn unstable(ctx: &Context, asked: UnstableWritesRequest) -> Res
     Ok(found.await)
 }
 
-pub(super) async fn owners(ctx: &Context, asked: TransactionOwnersRequest) -> Result<TransactionOwners, ApiError> {
+pub(super) async fn owners(ctx: &Context, requested: TransactionOwnersRequest) -> Result<TransactionOwners, ApiError> {
     let image = ctx.services.metadata.image();
-    let wanted = BTreeSet::from_iter(asked.producer_ids);
+    let wanted = BTreeSet::from_iter(requested.producer_ids);
     let shards =
         image.topics.by_name(internal_topics::TRANSACTION_STATE).map_or(&[][..], |topic| &topic.partitions[..]);
     let led = (0..).zip(shards).filter(|(_, shard)| shard.leader == Some(ctx.services.node)).map(|(index, _)| index);
     let wanted = &wanted;
-    let asked = led.map(|shard| async move {
+    let requested = led.map(|shard| async move {
         let owners = ctx.services.env.timeout(SHARD_TIMEOUT, owners_in(ctx, shard, wanted)).await;
         Some((shard, owners?.ok()?))
     });
-    let (shards_answered, owners): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().flatten().unzip();
+    let (shards_answered, owners): (Vec<_>, Vec<_>) = join_all(requested).await.into_iter().flatten().unzip();
     Ok(TransactionOwners { owners: owners.concat(), shards: shards_answered, shard_count: shards.len() })
 }
 

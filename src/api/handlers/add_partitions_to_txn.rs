@@ -19,7 +19,7 @@ use crate::new_state::admit_transaction;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
-use ottla_broker::transactions::MembershipQuestion;
+use ottla_broker::transactions::MembershipQuery;
 use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
 use ottla_metadata::ClusterImage;
 
@@ -76,13 +76,13 @@ async fn of_broker(services: &Services, transaction: AddPartitionsToTxnTransacti
     let codes = match missing(&services.metadata.image(), &topics) {
         Some(codes) => codes,
         None => {
-            let question = MembershipQuestion {
+            let request = MembershipQuery {
                 id: id.as_str().into(),
                 producer: ProducerIdentity { id: transaction.producer_id.0, epoch: transaction.producer_epoch },
                 topics: topics.iter().map(topic).collect(),
                 adds: !transaction.verify_only,
             };
-            services.transactions.answer(question).await
+            services.transactions.answer(request).await
         }
     };
     AddPartitionsToTxnResult::default().with_transactional_id(id).with_topic_results(results(topics, codes))

@@ -27,7 +27,7 @@ pub async fn handle(ctx: &Context, request: AlterClientQuotasRequest) -> Reply<A
         let parts = parts(entry);
         let alteration = alteration(ctx, &parts, &entry.ops).await;
         if let Some(place) = places.get(&parts) {
-            let refused = alteration.and_then(|asked| Err(duplicate_quota_entity(&asked.entity)));
+            let refused = alteration.and_then(|requested| Err(duplicate_quota_entity(&requested.entity)));
             judged[*place].1 = refused;
             continue;
         }
@@ -50,7 +50,7 @@ async fn alter(ctx: &Context, accepted: Vec<QuotaAlteration>, validate_only: boo
         return Vec::new();
     }
     let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
-    let asked = ctx.administer(|services, log| async move {
+    let requested = ctx.administer(|services, log| async move {
         let outcomes = services.metadata.alter_client_quotas(accepted.clone(), validate_only).await?;
         let log = log.unless(validate_only);
         for QuotaAlteration { entity, changes } in made(accepted, &outcomes) {
@@ -62,7 +62,7 @@ async fn alter(ctx: &Context, accepted: Vec<QuotaAlteration>, validate_only: boo
         }
         Ok(outcomes)
     });
-    match ctx.within(timeout_ms, asked).await {
+    match ctx.within(timeout_ms, requested).await {
         Ok(outcomes) => outcomes,
         Err(why) => vec![Err(why); count],
     }

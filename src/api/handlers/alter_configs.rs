@@ -45,10 +45,10 @@ fn sets(resource: &AlterConfigsResource) -> Vec<AlterableConfig> {
     resource.configs.iter().map(set).collect()
 }
 
-fn response(asked: &AlterConfigsResource, outcome: Result<(), ApiError>) -> AlterConfigsResourceResponse {
+fn response(requested: &AlterConfigsResource, outcome: Result<(), ApiError>) -> AlterConfigsResourceResponse {
     let response = AlterConfigsResourceResponse::default()
-        .with_resource_type(asked.resource_type)
-        .with_resource_name(asked.resource_name.clone())
+        .with_resource_type(requested.resource_type)
+        .with_resource_name(requested.resource_name.clone())
         .with_error_message(None);
     match outcome {
         Ok(()) => response,

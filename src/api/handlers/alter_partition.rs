@@ -50,14 +50,14 @@ fn members(version: i16, partition: &Proposal) -> Vec<(BrokerId, i64)> {
 }
 
 /// The outcomes in the shape of the request, in whose order they are.
-fn topics(asked: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
+fn topics(requested: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
     let mut altered = altered.into_iter();
     let of_topic = |topic: &Proposals| {
         let outcomes = topic.partitions.iter().zip(altered.by_ref());
         let partitions = outcomes.map(|(partition, outcome)| answer(partition.partition_index, outcome)).collect();
         TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions)
     };
-    asked.iter().map(of_topic).collect()
+    requested.iter().map(of_topic).collect()
 }
 
 fn answer(index: i32, outcome: Altered) -> PartitionData {

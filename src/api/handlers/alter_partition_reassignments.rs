@@ -23,7 +23,7 @@ pub async fn handle(
 ) -> Reply<AlterPartitionReassignmentsResponse> {
     let wanted: Vec<Reassignment> = request.topics.iter().flat_map(reassignments).collect();
     let factor_may_change = request.allow_replication_factor_change;
-    let asked = ctx.administer(|services, log| async move {
+    let requested = ctx.administer(|services, log| async move {
         let outcomes = services.metadata.reassign(wanted.clone(), factor_may_change).await?;
         for Reassignment { topic, index, target } in made(wanted, &outcomes) {
             match target {
@@ -36,7 +36,7 @@ pub async fn handle(
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(request.allow_replication_factor_change)
         .with_error_message(None);
-    Reply::Now(match ctx.within(request.timeout_ms, asked).await {
+    Reply::Now(match ctx.within(request.timeout_ms, requested).await {
         Ok(outcomes) => response.with_responses(responses(&request.topics, outcomes)),
         Err(why) => response.with_error_code(why.code.code()).with_error_message(message(&why)),
     })
@@ -58,9 +58,9 @@ fn responses(topics: &[ReassignableTopic], outcomes: Vec<Result<(), ApiError>>) 
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let partition = ReassignablePartitionResponse::default()
-                .with_partition_index(asked.partition_index)
+                .with_partition_index(requested.partition_index)
                 .with_error_message(None);
             partitions.push(match next() {
                 Ok(()) => partition,

@@ -29,11 +29,11 @@ pub async fn handle(ctx: &Context, request: AlterReplicaLogDirsRequest) -> Reply
             for index in topic.partitions {
                 let hosted = ctx.services.hosted_by_name(&image, &topic.name, index).map_err(known);
                 let name: TopicName = topic.name.as_str().into();
-                let asked =
+                let requested =
                     ctx.services.partitions.log_dirs().move_replica((&name, index), hosted, &directory.path, &config);
-                let log = ctx.admin_log().unless(asked.is_err());
+                let log = ctx.admin_log().unless(requested.is_err());
                 log.note(format_args!("moving {name}-{index} to directory {:?}", directory.path.as_str()));
-                let code = asked.err().unwrap_or(ErrorCode::None);
+                let code = requested.err().unwrap_or(ErrorCode::None);
                 outcomes.entry(topic.name.clone()).or_default().insert(index, code);
             }
         }

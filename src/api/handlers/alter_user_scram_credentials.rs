@@ -55,12 +55,12 @@ pub async fn handle(
     Reply::Now(AlterUserScramCredentialsResponse::default().with_results(results))
 }
 
-fn upsertion(asked: ScramCredentialUpsertion) -> ScramUpsertion {
+fn upsertion(requested: ScramCredentialUpsertion) -> ScramUpsertion {
     ScramUpsertion {
-        user: asked.name.to_string(),
-        mechanism: asked.mechanism,
-        iterations: asked.iterations,
-        salt: asked.salt.to_vec(),
-        salted_password: Secret(asked.salted_password.to_vec()),
+        user: requested.name.to_string(),
+        mechanism: requested.mechanism,
+        iterations: requested.iterations,
+        salt: requested.salt.to_vec(),
+        salted_password: Secret(requested.salted_password.to_vec()),
     }
 }

@@ -38,10 +38,10 @@ fn assignments(directory: &Asked) -> Vec<DirectoryAssignment> {
 }
 
 /// The outcomes in the shape of the request, in whose order they are.
-fn directories(asked: &[Asked], outcomes: Vec<Result<(), ErrorCode>>) -> Vec<DirectoryData> {
+fn directories(requested: &[Asked], outcomes: Vec<Result<(), ErrorCode>>) -> Vec<DirectoryData> {
     let mut outcomes = outcomes.into_iter();
-    let mut directories = Vec::with_capacity(asked.len());
-    for directory in asked {
+    let mut directories = Vec::with_capacity(requested.len());
+    for directory in requested {
         let mut topics = Vec::with_capacity(directory.topics.len());
         for topic in &directory.topics {
             let outcomes = topic.partitions.iter().zip(outcomes.by_ref());

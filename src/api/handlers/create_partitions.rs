@@ -31,7 +31,7 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
         let growths = wanted.clone();
         let validate_only = request.validate_only;
         let quota = mutations.quota();
-        let asked = ctx.administer(|services, log| async move {
+        let requested = ctx.administer(|services, log| async move {
             let outcomes = services.metadata.create_partitions(growths.clone(), validate_only, quota).await?;
             let log = log.unless(validate_only);
             for Growth { topic, count, .. } in made(growths, &outcomes) {
@@ -39,7 +39,7 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
             }
             Ok(outcomes)
         });
-        let outcomes = match ctx.within(request.timeout_ms, asked).await {
+        let outcomes = match ctx.within(request.timeout_ms, requested).await {
             Ok(outcomes) => outcomes,
             Err(why) => vec![Err(why); wanted.len()],
         };

@@ -63,7 +63,7 @@ async fn create(
     let topics = wanted.clone();
     let validate_only = request.validate_only;
     let is_logged_elsewhere = is_of_broker(ctx);
-    let asked = ctx.administer(|services, log| async move {
+    let requested = ctx.administer(|services, log| async move {
         let outcomes = services.metadata.create_topics(topics, validate_only, quota).await?;
         log.unless(validate_only || is_logged_elsewhere).note_created("created", &outcomes);
         Ok(outcomes)
@@ -73,7 +73,7 @@ async fn create(
         Ok(created) => success(ctx.request.version, &config, topic, &created),
         Err(why) => failure(&topic.name, &why),
     };
-    match ctx.within(request.timeout_ms, asked).await {
+    match ctx.within(request.timeout_ms, requested).await {
         Ok(outcomes) => wanted.iter().zip(outcomes).map(result).collect(),
         Err(why) => wanted.iter().map(|topic| failure(&topic.name, &why)).collect(),
     }
@@ -175,12 +175,12 @@ mod tests {
             .with_broker_ids(vec![WireBrokerId(2), WireBrokerId(1)]);
         let name = StrBytes::from_static_str("retention.ms");
         let null = CreatableTopicConfig::default().with_name(name).with_value(None);
-        let asked = named("t")
+        let requested = named("t")
             .with_num_partitions(-1)
             .with_replication_factor(-1)
             .with_assignments(vec![assignment])
             .with_configs(vec![null]);
-        let topic = new_topic(&asked);
+        let topic = new_topic(&requested);
         assert_eq!((topic.partitions, topic.replication_factor), (-1, -1));
         assert_eq!(topic.assignments, [(0, vec![BrokerId(2), BrokerId(1)])]);
         assert_eq!(topic.configs, [("retention.ms".to_owned(), None::<String>)]);

@@ -24,8 +24,8 @@ const NO_LOW_WATERMARK: Offset = -1;
 /// Deletes in every partition at once, each for as long as the request allows.
 pub async fn handle(ctx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecordsResponse> {
     let image = ctx.services.metadata.image();
-    let asked = RecordDeletion { ctx, image: &image, timeout: write_timeout(request.timeout_ms) };
-    let topics = join_all(request.topics.iter().map(|topic| asked.topic(topic))).await;
+    let requested = RecordDeletion { ctx, image: &image, timeout: write_timeout(request.timeout_ms) };
+    let topics = join_all(request.topics.iter().map(|topic| requested.topic(topic))).await;
     Reply::Now(DeleteRecordsResponse::default().with_topics(topics))
 }
 
@@ -38,24 +38,25 @@ struct RecordDeletion<'a> {
 
 impl RecordDeletion<'_> {
     async fn topic(&self, topic: &DeleteRecordsTopic) -> DeleteRecordsTopicResult {
-        let partitions = join_all(topic.partitions.iter().map(|asked| self.partition(&topic.name, asked))).await;
+        let partitions =
+            join_all(topic.partitions.iter().map(|requested| self.partition(&topic.name, requested))).await;
         DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions)
     }
 
-    async fn partition(&self, topic: &str, asked: &DeleteRecordsPartition) -> DeleteRecordsPartitionResult {
-        let deleted = self.ctx.services.env.timeout(self.timeout, self.delete(topic, asked)).await;
+    async fn partition(&self, topic: &str, requested: &DeleteRecordsPartition) -> DeleteRecordsPartitionResult {
+        let deleted = self.ctx.services.env.timeout(self.timeout, self.delete(topic, requested)).await;
         let (low_watermark, code) = match deleted.unwrap_or(Err(ErrorCode::RequestTimedOut)) {
             Ok(low_watermark) => (low_watermark, ErrorCode::None),
             Err(code) => (NO_LOW_WATERMARK, code),
         };
         DeleteRecordsPartitionResult::default()
-            .with_partition_index(asked.partition_index)
+            .with_partition_index(requested.partition_index)
             .with_low_watermark(low_watermark)
             .with_error_code(code.code())
     }
 
-    async fn delete(&self, topic: &str, asked: &DeleteRecordsPartition) -> Result<Offset, ErrorCode> {
-        let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index);
+    async fn delete(&self, topic: &str, requested: &DeleteRecordsPartition) -> Result<Offset, ErrorCode> {
+        let partition = self.ctx.services.hosted_by_name(self.image, topic, requested.partition_index);
         // An unknown topic stays unknown; any other internal topic is refused wherever it lives.
         if is_internal(topic) && !matches!(partition, Err(ErrorCode::UnknownTopicOrPartition)) {
             return Err(ErrorCode::InvalidTopicException);
@@ -69,8 +70,8 @@ impl RecordDeletion<'_> {
             self.ctx.note_policy_violation(topic, &why);
             return Err(why.code);
         }
-        let name = format!("{topic}-{}", asked.partition_index);
-        let before = asked.offset;
+        let name = format!("{topic}-{}", requested.partition_index);
+        let before = requested.offset;
         let deletion = self.ctx.administer(|_, log| async move {
             let log_start = || partition.offsets_if_any().map(|offsets| offsets.log_start);
             let old_start = log_start();

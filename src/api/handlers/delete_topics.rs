@@ -40,12 +40,12 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
     if !chosen.is_empty() {
         let topics = chosen.clone();
         let quota = mutations.quota();
-        let asked = ctx.administer(|services, log| async move {
+        let requested = ctx.administer(|services, log| async move {
             let outcomes = services.metadata.delete_topics(topics.keys().copied().collect(), quota).await?;
             made(&topics, &outcomes).for_each(|(id, name)| log.note(format_args!("topic {name} deleted: id {id}")));
             Ok(outcomes)
         });
-        let outcomes = match ctx.within(request.timeout_ms, asked).await {
+        let outcomes = match ctx.within(request.timeout_ms, requested).await {
             Ok(outcomes) => outcomes,
             Err(why) => vec![Err(why); chosen.len()],
         };

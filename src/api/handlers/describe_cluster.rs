@@ -43,12 +43,12 @@ pub async fn handle(ctx: &Context, request: DescribeClusterRequest) -> Reply<Des
     let live = endpoints::any_live_broker(&image, &ctx.services.env).map_or(-1, |id| id.0);
     // Only a controller that the client can reach is named.
     let controller = if brokers.iter().any(|broker| broker.broker_id.0 == live) { live } else { -1 };
-    let asked = request.include_cluster_authorized_operations;
+    let requested = request.include_cluster_authorized_operations;
     let response = DescribeClusterResponse::default()
         .with_cluster_id(text(&image.cluster_id.to_string()))
         .with_controller_id(WireBrokerId(controller))
         .with_brokers(brokers)
-        .with_cluster_authorized_operations(ctx.rights().cluster_operations(asked));
+        .with_cluster_authorized_operations(ctx.rights().cluster_operations(requested));
     Reply::Now(response)
 }
 
@@ -64,13 +64,13 @@ fn controllers(ctx: &Context, request: &DescribeClusterRequest) -> DescribeClust
     let active = metadata.active_controller().map_or(-1, |(id, _)| id.0);
     // Only a controller that the client can reach is named.
     let active = if nodes.iter().any(|node| node.broker_id.0 == active) { active } else { -1 };
-    let asked = request.include_cluster_authorized_operations;
+    let requested = request.include_cluster_authorized_operations;
     DescribeClusterResponse::default()
         .with_endpoint_type(CONTROLLERS)
         .with_cluster_id(text(&metadata.image().cluster_id.to_string()))
         .with_controller_id(WireBrokerId(active))
         .with_brokers(nodes)
-        .with_cluster_authorized_operations(ctx.rights().cluster_operations(asked))
+        .with_cluster_authorized_operations(ctx.rights().cluster_operations(requested))
 }
 
 fn wrong_endpoint(version: i16, here: i8, endpoint_type: i8) -> DescribeClusterResponse {

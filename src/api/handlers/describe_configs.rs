@@ -24,22 +24,23 @@ const SETTINGS_MAX: usize = 500_000;
 /// Answers from the image and the settings of this broker.
 pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeConfigsResponse> {
     let detail = Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
-    let unknown = request.resources.iter().find(|asked| !resource::ALL.contains(&asked.resource_type));
-    let unknown = unknown.map(|asked| {
-        let name = &asked.resource_name;
+    let unknown = request.resources.iter().find(|requested| !resource::ALL.contains(&requested.resource_type));
+    let unknown = unknown.map(|requested| {
+        let name = &requested.resource_name;
         invalid(format!("Unexpected resource type UNKNOWN for resource {name}"))
     });
     let image = ctx.services.metadata.image();
-    let excessive = request.resources.iter().map(|asked| settings_asked(&image, asked)).sum::<usize>() > SETTINGS_MAX;
+    let excessive =
+        request.resources.iter().map(|requested| settings_asked(&image, requested)).sum::<usize>() > SETTINGS_MAX;
     let refusal = unknown.or_else(|| {
         excessive.then(|| invalid(format!("The response would contain more than {SETTINGS_MAX} settings.")))
     });
     let config = ctx.services.config_in(&image);
-    let results = request.resources.iter().map(|asked| {
+    let results = request.resources.iter().map(|requested| {
         let result = DescribeConfigsResult::default()
-            .with_resource_type(asked.resource_type)
-            .with_resource_name(asked.resource_name.clone());
-        match refusal.clone().map_or_else(|| describe(ctx, (&image, &config), asked, detail), Err) {
+            .with_resource_type(requested.resource_type)
+            .with_resource_name(requested.resource_name.clone());
+        match refusal.clone().map_or_else(|| describe(ctx, (&image, &config), requested, detail), Err) {
             Ok(configs) => result.with_configs(configs),
             Err(why) => result.with_error_code(why.code.code()).with_error_message(message(&why)),
         }
@@ -48,15 +49,15 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
 }
 
 /// How many settings a resource will answer with, at most; those that a broker has beyond Kafka's are not counted.
-fn settings_asked(image: &ClusterImage, asked: &DescribeConfigsResource) -> usize {
-    let rows = match asked.resource_type {
-        resource::TOPIC if image.topics.by_name(&asked.resource_name).is_none() => 0,
+fn settings_asked(image: &ClusterImage, requested: &DescribeConfigsResource) -> usize {
+    let rows = match requested.resource_type {
+        resource::TOPIC if image.topics.by_name(&requested.resource_name).is_none() => 0,
         resource::TOPIC => TOPIC_ROWS.len(),
         resource::CLIENT_METRICS => SUBSCRIPTION_ROWS.len(),
         resource::GROUP => GROUP_ROWS.len(),
         _ => BROKER_ROWS.len(),
     };
-    match asked.configuration_keys.as_deref() {
+    match requested.configuration_keys.as_deref() {
         None | Some([]) => rows,
         Some(names) => rows.min(names.len()),
     }
@@ -65,11 +66,11 @@ fn settings_asked(image: &ClusterImage, asked: &DescribeConfigsResource) -> usiz
 fn describe(
     ctx: &Context,
     (image, config): (&ClusterImage, &Config),
-    asked: &DescribeConfigsResource,
+    requested: &DescribeConfigsResource,
     detail: Detail,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
-    let name = asked.resource_name.as_str();
-    let mut settings = match asked.resource_type {
+    let name = requested.resource_name.as_str();
+    let mut settings = match requested.resource_type {
         resource::TOPIC => {
             check_topic_name(name).map_err(|why| {
                 ApiError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {why}"))
@@ -84,7 +85,7 @@ fn describe(
             check_this_broker(name, ctx.services.node, "expected {node} or empty string,")?;
             config.describe_to_clients()
         }
-        resource::BROKER_LOGGER => return loggers(ctx, asked),
+        resource::BROKER_LOGGER => return loggers(ctx, requested),
         resource::CLIENT_METRICS if name.is_empty() => {
             return Err(invalid("Client metrics subscription name must not be empty"));
         }
@@ -93,22 +94,22 @@ fn describe(
         resource::GROUP => config.describe_group(&image.settings.of(ResourceKind::Group, name)),
         kind => return Err(invalid(format!("Unsupported resource type: {kind}"))),
     };
-    settings.retain(|setting| is_asked(asked, &setting.name));
+    settings.retain(|setting| is_requested(requested, &setting.name));
     Ok(settings.iter().map(|setting| described(setting, detail)).collect())
 }
 
 /// No names mean all names, whether the list is null or empty.
-fn is_asked(asked: &DescribeConfigsResource, name: &str) -> bool {
-    let names = asked.configuration_keys.as_deref().unwrap_or_default();
-    names.is_empty() || names.iter().any(|asked| asked.as_str() == name)
+fn is_requested(requested: &DescribeConfigsResource, name: &str) -> bool {
+    let names = requested.configuration_keys.as_deref().unwrap_or_default();
+    names.is_empty() || names.iter().any(|requested| requested.as_str() == name)
 }
 
-fn loggers(ctx: &Context, asked: &DescribeConfigsResource) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
-    if asked.resource_name.is_empty() {
+fn loggers(ctx: &Context, requested: &DescribeConfigsResource) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    if requested.resource_name.is_empty() {
         return Err(invalid("Broker id must not be empty"));
     }
-    check_this_broker(&asked.resource_name, ctx.services.node, "expected {node}")?;
-    let levels = ctx.services.loggers.levels().into_iter().filter(|(name, _)| is_asked(asked, name));
+    check_this_broker(&requested.resource_name, ctx.services.node, "expected {node}")?;
+    let levels = ctx.services.loggers.levels().into_iter().filter(|(name, _)| is_requested(requested, name));
     Ok(levels.map(|(name, level)| logger(name, level)).collect())
 }
 

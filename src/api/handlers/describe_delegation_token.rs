@@ -36,10 +36,10 @@ pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> R
             || permissions.may(Operation::DescribeTokens.on(ResourceType::User), &token.owner)
     };
     let image = ctx.services.metadata.image();
-    let asked = image.delegation_tokens.iter();
+    let requested = image.delegation_tokens.iter();
     let is_of = |token: &DelegationToken, owners: &Vec<String>| owners.iter().any(|owner| token.is_known_to(owner));
-    let asked = asked.filter(|(_, token)| owners.as_ref().is_none_or(|owners| is_of(token, owners)));
-    let seen = asked.filter(|(id, token)| may_see(id, token));
+    let requested = requested.filter(|(_, token)| owners.as_ref().is_none_or(|owners| is_of(token, owners)));
+    let seen = requested.filter(|(id, token)| may_see(id, token));
     Reply::Now(answer.with_tokens(seen.map(|(id, token)| described(ctx, id, token)).collect()))
 }
 

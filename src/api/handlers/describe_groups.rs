@@ -28,9 +28,9 @@ pub async fn handle(ctx: &Context, request: DescribeGroupsRequest) -> Reply<Desc
     // Tools describe a group before they reset its offsets.
     ctx.connection.sets_offsets_of.lock().take();
     let version = ctx.request.version;
-    let asked = request.include_authorized_operations;
+    let requested = request.include_authorized_operations;
     let permissions = ctx.rights();
-    let allowed = |group: &str| permissions.group_operations(asked, group);
+    let allowed = |group: &str| permissions.group_operations(requested, group);
     let allowed: Vec<i32> = request.groups.iter().map(|group| allowed(group.as_str())).collect();
     let mut places = BTreeMap::new();
     let mut descriptions = Vec::new();

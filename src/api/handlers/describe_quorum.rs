@@ -5,7 +5,7 @@
 //! UNKNOWN_TOPIC_OR_PARTITION. The directory ids of voters are zero below `kraft.version` 1, from which on voters are
 //! known by them; observers always have theirs. Only the leader answers.
 
-use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
+use kafka_protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 
@@ -56,14 +56,14 @@ pub async fn handle(ctx: &Context, request: DescribeQuorumRequest) -> Reply<Desc
     Reply::Now(response.with_nodes(nodes.collect()))
 }
 
-fn asks_for_metadata(topics: &[AskedTopic]) -> bool {
+fn asks_for_metadata(topics: &[RequestedTopic]) -> bool {
     let [topic] = topics else { return false };
     let [partition] = topic.partitions.as_slice() else { return false };
     topic.topic_name.as_str() == METADATA_TOPIC && partition.partition_index == METADATA_PARTITION
 }
 
-fn refused(topics: &[AskedTopic]) -> DescribeQuorumResponse {
-    let topic = |topic: &AskedTopic| {
+fn refused(topics: &[RequestedTopic]) -> DescribeQuorumResponse {
+    let topic = |topic: &RequestedTopic| {
         let partitions = topic.partitions.iter().map(|partition| {
             PartitionData::default()
                 .with_partition_index(partition.partition_index)

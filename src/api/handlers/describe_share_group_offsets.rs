@@ -42,13 +42,13 @@ pub async fn handle(
 async fn described(
     services: &Arc<Services>,
     version: i16,
-    asked: DescribeShareGroupOffsetsRequestGroup,
+    requested: DescribeShareGroupOffsetsRequestGroup,
 ) -> DescribeShareGroupOffsetsResponseGroup {
-    let id = GroupId::from(asked.group_id.as_str());
+    let id = GroupId::from(requested.group_id.as_str());
     let answer =
-        DescribeShareGroupOffsetsResponseGroup::default().with_group_id(asked.group_id).with_error_message(None);
+        DescribeShareGroupOffsetsResponseGroup::default().with_group_id(requested.group_id).with_error_message(None);
     let image = services.metadata.image();
-    let topics: Vec<ShownTopic> = match asked.topics {
+    let topics: Vec<ShownTopic> = match requested.topics {
         Some(topics) => topics
             .into_iter()
             .map(|topic| {

@@ -65,7 +65,7 @@ fn start<'a>(request: &'a DescribeTopicPartitionsRequest, names: &BTreeSet<&str>
 }
 
 fn refused(request: &DescribeTopicPartitionsRequest, code: ErrorCode) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|asked| refusal(&asked.name, code)).collect();
+    let topics = request.topics.iter().map(|requested| refusal(&requested.name, code)).collect();
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }
 
@@ -75,13 +75,13 @@ fn refusal(name: &str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic 
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
+    use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as RequestedCursor, TopicRequest};
 
     use super::*;
 
     fn check(names: &[&str], cursor: (&str, i32)) -> Result<usize, ErrorCode> {
         let topics = names.iter().map(|name| TopicRequest::default().with_name(topic_name(name))).collect();
-        let cursor = AskedCursor::default().with_topic_name(topic_name(cursor.0)).with_partition_index(cursor.1);
+        let cursor = RequestedCursor::default().with_topic_name(topic_name(cursor.0)).with_partition_index(cursor.1);
         let request = DescribeTopicPartitionsRequest::default().with_topics(topics).with_cursor(Some(cursor));
         start(&request, &names.iter().copied().collect()).map(|start| start.partition)
     }

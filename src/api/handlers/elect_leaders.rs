@@ -21,7 +21,7 @@ pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectL
     let outcome = match election(ctx.request.version, request.election_type) {
         Ok(election) => {
             let partitions = partitions.clone();
-            let asked = ctx.administer(|services, log| async move {
+            let requested = ctx.administer(|services, log| async move {
                 let kind = if matches!(election, Election::Unclean) { "unclean" } else { "preferred" };
                 let elected = services.metadata.elect_leaders(election, partitions).await?;
                 let won: Vec<&Elected> = elected.iter().filter(|(_, _, outcome)| outcome.is_ok()).collect();
@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectL
                 }
                 Ok(elected)
             });
-            ctx.within(request.timeout_ms, asked).await
+            ctx.within(request.timeout_ms, requested).await
         }
         Err(why) => Err(why),
     };

@@ -55,19 +55,19 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let image = services.metadata.image();
     // The generator has a node-wide lock, and only a new session needs an ID.
     let random = if request.session_epoch == 0 { services.env.random_u64() } else { 0 };
-    let asked = SessionRequest::read(&request, version, is_follower, (services.env.wall_ms() as u64, random));
+    let requested = SessionRequest::read(&request, version, is_follower, (services.env.wall_ms() as u64, random));
     let params = params(ctx, &request, replica, &image);
     let gap_format = gap_format(&request, version, replica);
     if is_follower && private_fields::is_sync_report(&request) {
         // It takes effect here, while the follower's fetch before it may still wait.
-        Fetch::new(&services.env, params, find(ctx, is_follower, &asked.wanted)).note_synced();
+        Fetch::new(&services.env, params, find(ctx, is_follower, &requested.wanted)).note_synced();
         return Reply::Now(empty(version, ErrorCode::None, 0, 0));
     }
     DiskCare(&services.partitions).note_full_directories(BrokerId(replica), &request);
     let plan = match ctx.fault_among(if version >= SESSIONS_SINCE { &SESSION_ERRORS } else { &[] }) {
         Some(error) => Err(error),
         None if replica < DEBUGGING_CONSUMER => Err(ErrorCode::InvalidRequest),
-        None => services.fetch_sessions.begin(asked),
+        None => services.fetch_sessions.begin(requested),
     };
     let mut plan = match plan.inspect_err(|error| ctx.count_error(*error)) {
         Ok(plan) => plan,

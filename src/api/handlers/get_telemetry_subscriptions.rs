@@ -19,8 +19,8 @@ pub async fn handle(
     request: GetTelemetrySubscriptionsRequest,
 ) -> Reply<GetTelemetrySubscriptionsResponse> {
     let services = &ctx.services;
-    let asked = KafkaUuid::from(request.client_instance_id);
-    let instance = if asked.is_zero() { new_instance(ctx) } else { asked };
+    let requested = KafkaUuid::from(request.client_instance_id);
+    let instance = if requested.is_zero() { new_instance(ctx) } else { requested };
     let client = ctx.telemetry_client(instance);
     let settings = &services.metadata.image().settings;
     let response = GetTelemetrySubscriptionsResponse::default();

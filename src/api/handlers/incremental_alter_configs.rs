@@ -22,17 +22,17 @@ pub async fn handle(ctx: &Context, request: IncrementalAlterConfigsRequest) -> R
 }
 
 fn asked(resources: &[AlterConfigsResource]) -> Vec<RequestedAlteration<'_>> {
-    let mut asked = Vec::with_capacity(resources.len());
+    let mut requested = Vec::with_capacity(resources.len());
     for AlterConfigsResource { resource_type: kind, resource_name: name, configs, .. } in resources {
-        asked.push(RequestedAlteration { kind: *kind, name, configs, replace: false });
+        requested.push(RequestedAlteration { kind: *kind, name, configs, replace: false });
     }
-    asked
+    requested
 }
 
-fn response(asked: &AlterConfigsResource, outcome: Result<(), ApiError>) -> AlterConfigsResourceResponse {
+fn response(requested: &AlterConfigsResource, outcome: Result<(), ApiError>) -> AlterConfigsResourceResponse {
     let response = AlterConfigsResourceResponse::default()
-        .with_resource_type(asked.resource_type)
-        .with_resource_name(asked.resource_name.clone())
+        .with_resource_type(requested.resource_type)
+        .with_resource_name(requested.resource_name.clone())
         .with_error_message(None);
     match outcome {
         Ok(()) => response,

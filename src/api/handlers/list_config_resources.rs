@@ -22,13 +22,13 @@ const KINDS: &[i8] =
 /// Answers from the image.
 pub async fn handle(ctx: &Context, request: ListConfigResourcesRequest) -> Reply<ListConfigResourcesResponse> {
     let supported = if ctx.request.version == 0 { KINDS_V0 } else { KINDS };
-    let asked = &request.resource_types;
-    if asked.iter().any(|kind| !supported.contains(kind)) {
+    let requested = &request.resource_types;
+    if requested.iter().any(|kind| !supported.contains(kind)) {
         let code = ErrorCode::UnsupportedVersion.code();
         return Reply::Now(ListConfigResourcesResponse::default().with_error_code(code));
     }
     let image = ctx.services.metadata.image();
-    let wanted = supported.iter().filter(|kind| asked.is_empty() || asked.contains(kind));
+    let wanted = supported.iter().filter(|kind| requested.is_empty() || requested.contains(kind));
     let resources = wanted.flat_map(|kind| resources(&image, *kind, &ctx.connection.listener));
     Reply::Now(ListConfigResourcesResponse::default().with_config_resources(resources.collect()))
 }

@@ -33,7 +33,7 @@ const READ_COMMITTED: i8 = 1;
 pub async fn handle(ctx: &Context, request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
     let image = ctx.services.metadata.image();
     let timeout_ms = ctx.services.partitions.replication().tier().and(u64::try_from(request.timeout_ms).ok());
-    let asked = OffsetLookups {
+    let requested = OffsetLookups {
         ctx,
         image: &image,
         isolation: isolation(*request.replica_id, request.isolation_level),
@@ -41,7 +41,7 @@ pub async fn handle(ctx: &Context, request: ListOffsetsRequest) -> Reply<ListOff
         timeout: timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis),
         duplicates: duplicates(&request.topics),
     };
-    let topics = join_all(request.topics.iter().map(|topic| asked.topic(topic))).await;
+    let topics = join_all(request.topics.iter().map(|topic| requested.topic(topic))).await;
     Reply::Now(ListOffsetsResponse::default().with_topics(topics))
 }
 
@@ -75,24 +75,25 @@ struct OffsetLookups<'a> {
 
 impl OffsetLookups<'_> {
     async fn topic(&self, topic: &ListOffsetsTopic) -> ListOffsetsTopicResponse {
-        let partitions = join_all(topic.partitions.iter().map(|asked| self.partition(&topic.name, asked))).await;
+        let partitions =
+            join_all(topic.partitions.iter().map(|requested| self.partition(&topic.name, requested))).await;
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions)
     }
 
-    async fn partition(&self, topic: &str, asked: &ListOffsetsPartition) -> ListOffsetsPartitionResponse {
+    async fn partition(&self, topic: &str, requested: &ListOffsetsPartition) -> ListOffsetsPartitionResponse {
         let version = self.ctx.request.version;
-        let answer = ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
+        let answer = ListOffsetsPartitionResponse::default().with_partition_index(requested.partition_index);
         let located = match self.timeout {
-            Some(timeout) if asked.timestamp >= 0 || asked.timestamp == special::MAX_TIMESTAMP => {
-                let in_time = self.ctx.services.env.timeout(timeout, self.locate(topic, asked)).await;
+            Some(timeout) if requested.timestamp >= 0 || requested.timestamp == special::MAX_TIMESTAMP => {
+                let in_time = self.ctx.services.env.timeout(timeout, self.locate(topic, requested)).await;
                 in_time.unwrap_or(Err(ErrorCode::RequestTimedOut))
             }
-            _ => self.locate(topic, asked).await,
+            _ => self.locate(topic, requested).await,
         };
         match located {
             Ok(None) => answer,
             Ok(Some(found)) => self
-                .with_producers(answer, topic, asked, found.offset)
+                .with_producers(answer, topic, requested, found.offset)
                 .with_offset(found.offset)
                 .with_timestamp(found.timestamp)
                 .with_leader_epoch(if version >= 4 { found.epoch } else { -1 }),
@@ -108,33 +109,33 @@ impl OffsetLookups<'_> {
         &self,
         answer: ListOffsetsPartitionResponse,
         topic: &str,
-        asked: &ListOffsetsPartition,
+        requested: &ListOffsetsPartition,
         offset: Offset,
     ) -> ListOffsetsPartitionResponse {
-        let is_start = matches!(asked.timestamp, special::EARLIEST_LOCAL | special::EARLIEST_PENDING_UPLOAD);
+        let is_start = matches!(requested.timestamp, special::EARLIEST_LOCAL | special::EARLIEST_PENDING_UPLOAD);
         let is_follower = self.isolation == Isolation::LogEnd && self.leader_only;
         if !(is_start && is_follower && self.ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)) {
             return answer;
         }
-        let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index).ok();
+        let partition = self.ctx.services.hosted_by_name(self.image, topic, requested.partition_index).ok();
         match partition.filter(|it| it.tier_figures().is_some()).and_then(|it| it.producers_before(offset)) {
             Some(producers) => answer.with_unknown_tagged_field(PRODUCERS_TAG as i32, producers),
             None => answer,
         }
     }
 
-    async fn locate(&self, topic: &str, asked: &ListOffsetsPartition) -> Result<Option<Located>, ErrorCode> {
-        if self.duplicates.contains(&(topic, asked.partition_index)) {
+    async fn locate(&self, topic: &str, requested: &ListOffsetsPartition) -> Result<Option<Located>, ErrorCode> {
+        if self.duplicates.contains(&(topic, requested.partition_index)) {
             return Err(ErrorCode::InvalidRequest);
         }
-        if !is_known(asked.timestamp, self.ctx.request.version.max(1)) {
+        if !is_known(requested.timestamp, self.ctx.request.version.max(1)) {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index)?;
+        let partition = self.ctx.services.hosted_by_name(self.image, topic, requested.partition_index)?;
         let isolation = self.isolation;
         let leader_only = self.leader_only;
-        let reader = OffsetReader { isolation, leader_epoch: asked.current_leader_epoch, leader_only };
-        match locate(&partition, Lookup { timestamp: asked.timestamp, reader }).await? {
+        let reader = OffsetReader { isolation, leader_epoch: requested.current_leader_epoch, leader_only };
+        match locate(&partition, Lookup { timestamp: requested.timestamp, reader }).await? {
             None if self.ctx.request.version == 0 => {
                 locate(&partition, Lookup { timestamp: special::LATEST, reader }).await
             }

@@ -22,8 +22,8 @@ pub async fn handle(
     let ongoing: Vec<_> = match request.topics {
         None => image.topics.iter().filter_map(|topic| ongoing(topic, 0..topic.partitions.len() as i32)).collect(),
         Some(topics) => {
-            let named = topics.into_iter().filter_map(|asked| {
-                ongoing(image.topics.by_name(asked.name.as_str())?, asked.partition_indexes.into_iter())
+            let named = topics.into_iter().filter_map(|requested| {
+                ongoing(image.topics.by_name(requested.name.as_str())?, requested.partition_indexes.into_iter())
             });
             named.collect()
         }

@@ -14,10 +14,11 @@ use crate::reply::Reply;
 /// Answers from the epoch history of each partition this broker leads.
 pub async fn handle(ctx: &Context, request: OffsetForLeaderEpochRequest) -> Reply<OffsetForLeaderEpochResponse> {
     let image = ctx.services.metadata.image();
-    let end = |topic: &str, asked: &OffsetForLeaderPartition| {
-        let answer = EpochEndOffset::default().with_partition(asked.partition);
-        let partition = ctx.services.hosted_by_name(&image, topic, asked.partition);
-        let end = partition.and_then(|hosted| hosted.offset_for_epoch(asked.leader_epoch, asked.current_leader_epoch));
+    let end = |topic: &str, requested: &OffsetForLeaderPartition| {
+        let answer = EpochEndOffset::default().with_partition(requested.partition);
+        let partition = ctx.services.hosted_by_name(&image, topic, requested.partition);
+        let end = partition
+            .and_then(|hosted| hosted.offset_for_epoch(requested.leader_epoch, requested.current_leader_epoch));
         match end {
             Ok((epoch, end_offset)) => answer.with_leader_epoch(epoch).with_end_offset(end_offset),
             Err(code) => answer.with_error_code(code.code()),
@@ -25,7 +26,7 @@ pub async fn handle(ctx: &Context, request: OffsetForLeaderEpochRequest) -> Repl
     };
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let partitions = topic.partitions.iter().map(|asked| end(&topic.topic, asked)).collect();
+        let partitions = topic.partitions.iter().map(|requested| end(&topic.topic, requested)).collect();
         topics.push(OffsetForLeaderTopicResult::default().with_partitions(partitions).with_topic(topic.topic));
     }
     Reply::Now(OffsetForLeaderEpochResponse::default().with_topics(topics))

@@ -26,11 +26,11 @@ const RECORD_LIMIT: i8 = 1;
 
 pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     let is_renewal = bridge::carried_bool(&request.unknown_tagged_fields, bridge::IS_RENEW_ACK).unwrap_or(false);
-    let asked = ctx.share_member(request.group_id.as_ref().map(|id| id.as_str()), request.member_id.as_deref());
-    let asked =
-        asked.and_then(|member| begin(ctx, &member, &request, is_renewal).map(|partitions| (member, partitions)));
-    let (member, partitions) = match asked {
-        Ok(asked) => asked,
+    let requested = ctx.share_member(request.group_id.as_ref().map(|id| id.as_str()), request.member_id.as_deref());
+    let requested =
+        requested.and_then(|member| begin(ctx, &member, &request, is_renewal).map(|partitions| (member, partitions)));
+    let (member, partitions) = match requested {
+        Ok(requested) => requested,
         Err(refused) => return reject(ctx, refused, request.max_wait_ms),
     };
     let settings = ctx.services.share_groups.settings(&member.group);

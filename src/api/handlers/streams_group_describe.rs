@@ -32,10 +32,10 @@ pub async fn handle(ctx: &Context, request: StreamsGroupDescribeRequest) -> Repl
     let outcomes = describe_groups(ctx, ids, DescribeStreamsGroup, is_served, request.include_authorized_operations);
     Reply::Later(Box::pin(async move {
         let described = outcomes.await.into_iter().map(|(group, allowed, outcome)| {
-            let is_asked = request.include_topology_description && outcome.is_ok();
+            let is_requested = request.include_topology_description && outcome.is_ok();
             DescribedStreamsGroup {
                 authorized_operations: allowed,
-                topology_description_status: if is_asked { NOT_STORED } else { 0 },
+                topology_description_status: if is_requested { NOT_STORED } else { 0 },
                 ..described(group, outcome)
             }
         });

@@ -14,13 +14,13 @@ pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<Un
     let services = &ctx.services;
     let timeout_ms = services.config.load().broker().request_timeout_ms;
     let id = BrokerId(request.broker_id.0);
-    let asked = ctx.administer(|services, log| async move {
+    let requested = ctx.administer(|services, log| async move {
         services.metadata.unregister_broker(id).await?;
         log.note(format_args!("broker {id} unregistered"));
         Ok(())
     });
     let response = UnregisterBrokerResponse::default().with_error_message(None);
-    Reply::Now(match ctx.within(timeout_ms, asked).await {
+    Reply::Now(match ctx.within(timeout_ms, requested).await {
         Ok(()) => response,
         Err(why) => response.with_error_code(why.code.code()).with_error_message(message(&why)),
     })

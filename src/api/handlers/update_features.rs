@@ -22,14 +22,14 @@ pub async fn handle(ctx: &Context, request: UpdateFeaturesRequest) -> Reply<Upda
     let updates: Vec<FeatureUpdate> =
         request.feature_updates.iter().map(|update| self::update(ctx.request.version, update)).collect();
     let validate_only = request.validate_only;
-    let asked = ctx.administer(|services, log| async move {
+    let requested = ctx.administer(|services, log| async move {
         let levels = listed(updates.iter().map(|update| format!("{}={}", update.name, update.level)));
         services.metadata.update_features(updates, validate_only).await?;
         log.unless(validate_only || levels.is_empty()).note(format_args!("features updated: {levels}"));
         Ok(())
     });
     let response = UpdateFeaturesResponse::default().with_error_message(None);
-    Reply::Now(match ctx.within(request.timeout_ms, asked).await {
+    Reply::Now(match ctx.within(request.timeout_ms, requested).await {
         Err(why) => response.with_error_code(why.code.code()).with_error_message(message(&why)),
         Ok(()) if ctx.request.version > RESULTS_MAX => response,
         Ok(()) => response.with_results(request.feature_updates.iter().map(done).collect()),

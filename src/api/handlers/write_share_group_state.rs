@@ -25,16 +25,16 @@ pub async fn handle(ctx: &Context, request: WriteShareGroupStateRequest) -> Repl
     )
 }
 
-fn write(key: SharePartitionKey, asked: &PartitionData) -> Result<WriteShareState, ErrorCode> {
-    let batches = asked.state_batches.iter().map(|batch| {
+fn write(key: SharePartitionKey, requested: &PartitionData) -> Result<WriteShareState, ErrorCode> {
+    let batches = requested.state_batches.iter().map(|batch| {
         DeliveryBatch::checked(batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count)
     });
     Ok(WriteShareState {
         key,
-        state_epoch: asked.state_epoch,
-        leader_epoch: asked.leader_epoch,
-        start: asked.start_offset,
-        complete_count: bridge::carried_i32(&asked.unknown_tagged_fields, bridge::DELIVERY_COMPLETE_COUNT)
+        state_epoch: requested.state_epoch,
+        leader_epoch: requested.leader_epoch,
+        start: requested.start_offset,
+        complete_count: bridge::carried_i32(&requested.unknown_tagged_fields, bridge::DELIVERY_COMPLETE_COUNT)
             .unwrap_or(-1),
         batches: batches.collect::<Option<_>>().ok_or(ErrorCode::InvalidRequest)?,
     })

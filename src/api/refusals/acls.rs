@@ -29,11 +29,11 @@ pub(crate) fn denied(resource_type: ResourceType) -> ErrorCode {
 
 impl Services {
     /// Asks the authorizer for the caller of an HTTP service, and keeps the denial of an explicit question.
-    pub fn authorize_caller(&self, requester: &Requester, question: Question<'_>) -> bool {
-        let is_allowed = self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(requester, question));
-        if !is_allowed && question.is_explicit {
+    pub fn authorize_caller(&self, requester: &Requester, request: Question<'_>) -> bool {
+        let is_allowed = self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(requester, request));
+        if !is_allowed && request.is_explicit {
             let client = DeniedClient { services: self, requester, client_id: requester.request, limit: None };
-            client.note(question.operation.on(question.resource_type), question.name, false);
+            client.note(request.operation.on(request.resource_type), request.name, false);
         }
         is_allowed
     }
@@ -41,8 +41,8 @@ impl Services {
 
 /// Audits the denial of a topic that the caller of an HTTP service has reached by an id, and must not learn.
 pub fn deny_hidden_topic(services: &Services, requester: &Requester, operation: Operation, name: &str) {
-    let question = Question { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
-    if services.authorizer.get().is_some_and(|authorizer| !authorizer.authorize(requester, question)) {
+    let request = Question { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
+    if services.authorizer.get().is_some_and(|authorizer| !authorizer.authorize(requester, request)) {
         let client = DeniedClient { services, requester, client_id: requester.request, limit: None };
         client.note(operation.on(ResourceType::Topic), name, true);
     }
@@ -90,8 +90,8 @@ impl DeniedClient<'_> {
         let DeniedClient { services, requester, client_id, .. } = *self;
         let Requirement { operation, resource_type, .. } = required;
         let matching = &|operation| {
-            let question = Question { operation, resource_type, name, is_explicit: false };
-            services.authorizer.get().map(|it| it.matching_acls(requester, question)).unwrap_or_default()
+            let request = Question { operation, resource_type, name, is_explicit: false };
+            services.authorizer.get().map(|it| it.matching_acls(requester, request)).unwrap_or_default()
         };
         let is_open = services.logins.settings.authorizer.as_ref().is_some_and(|it| it.allows_without_acl);
         let closing_acls = is_open.then(|| services.metadata.image().acls.applying_to(resource_type, name).count());

@@ -85,7 +85,7 @@ fn requester(client: &str) -> Requester {
 fn a_client_has_the_acls_of_its_roles_and_groups() {
     let operation = Operation::Write;
     let resource_type = ResourceType::Topic;
-    let question = Question { operation, resource_type, name: "orders", is_explicit: true };
+    let request = Question { operation, resource_type, name: "orders", is_explicit: true };
     let super_users = ["Role:root", "Group:root"].map(String::from);
     for (acls, client, expected) in TABLE {
         let image = image(acls);
@@ -97,7 +97,7 @@ fn a_client_has_the_acls_of_its_roles_and_groups() {
                 allows_without_acl,
                 denials_per_second: 1,
             };
-            assert_eq!(decide(&settings, &image.acls, &requester, &question).allows(), *expected, "{client}: {acls}");
+            assert_eq!(decide(&settings, &image.acls, &requester, &request).allows(), *expected, "{client}: {acls}");
         }
         assert_eq!(has_any(&image.acls, &requester, operation, resource_type), *expected, "any for {client}: {acls}");
     }

@@ -124,12 +124,12 @@ impl GroupLags {
     /// the groups that do not read it cost next to nothing.
     pub async fn page(&self, request: &GroupPageRequest, groups: NameFilter<'_>, topics: NameFilter<'_>) -> GroupPage {
         let only = request.topic.as_deref();
-        let asked = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
+        let requested = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
         let (mut shards, is_loading) = self.ready_shards().await;
         let mut page = GroupPage { is_loading, ..GroupPage::default() };
         let mut waits = LagWaits::new(STEP_TIMEOUT);
         while !shards.is_empty() {
-            let (mut standings, is_incomplete) = self.next_standings(&mut shards, &asked).await;
+            let (mut standings, is_incomplete) = self.next_standings(&mut shards, &requested).await;
             standings.retain(|standing| groups(&standing.listed.group));
             let measured = self.measure(standings, topics, &mut waits).await;
             let now = self.env.wall_ms();
@@ -213,7 +213,7 @@ impl GroupLags {
     async fn next_standings(
         &self,
         shards: &mut Vec<PartitionIndex>,
-        asked: &ReadGroupStandings,
+        requested: &ReadGroupStandings,
     ) -> (Vec<GroupStanding>, bool) {
         let mut standings = Vec::new();
         let mut entries = 0;
@@ -221,7 +221,7 @@ impl GroupLags {
         while entries < BATCH_ENTRIES
             && let Some(shard) = shards.pop()
         {
-            let found = self.standings(shard, asked).await;
+            let found = self.standings(shard, requested).await;
             is_incomplete |= found.is_err();
             entries += found.iter().flatten().map(|it| 1 + it.offsets.len() + it.shared.len()).sum::<usize>();
             standings.extend(found.unwrap_or_default());
@@ -232,9 +232,9 @@ impl GroupLags {
     async fn standings(
         &self,
         shard: PartitionIndex,
-        asked: &ReadGroupStandings,
+        requested: &ReadGroupStandings,
     ) -> Result<Vec<GroupStanding>, ErrorCode> {
-        let response = self.env.timeout(STEP_TIMEOUT, self.groups.send_to_partition(shard, asked.clone())).await;
+        let response = self.env.timeout(STEP_TIMEOUT, self.groups.send_to_partition(shard, requested.clone())).await;
         response.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))
     }
 
@@ -272,7 +272,7 @@ impl GroupLags {
             probes.entry(id).or_insert_with(|| MeasuredPartition::probe(topic, id));
         }
         let committed = groups.iter_mut().flat_map(|group| &mut group.partitions);
-        self.ask_leaders(&image, committed.chain(probes.values_mut()).collect(), waits).await;
+        self.query_leaders(&image, committed.chain(probes.values_mut()).collect(), waits).await;
         for group in &mut groups {
             let may_have_records = |id| probes[&id].unread.is_none_or(|log| log.end > log.start);
             let topics = group.without_offset(&image).filter(|(_, id)| may_have_records(*id));
@@ -281,7 +281,7 @@ impl GroupLags {
         groups
     }
 
-    async fn ask_leaders(&self, image: &ClusterImage, partitions: Vec<&mut MeasuredPartition>, waits: &mut LagWaits) {
+    async fn query_leaders(&self, image: &ClusterImage, partitions: Vec<&mut MeasuredPartition>, waits: &mut LagWaits) {
         let mut by_leader: BTreeMap<BrokerId, Vec<&mut MeasuredPartition>> = BTreeMap::new();
         for partition in partitions {
             let id = partition.at.id;
@@ -292,11 +292,11 @@ impl GroupLags {
         }
         by_leader.retain(|leader, _| !waits.late_leaders.contains(leader));
         let leaders: Vec<BrokerId> = by_leader.keys().copied().collect();
-        let mut asked = Vec::new();
+        let mut requested = Vec::new();
         for (leader, led) in by_leader {
-            asked.push(self.env.timeout(waits.timeout, self.ask_leader(leader, led)));
+            requested.push(self.env.timeout(waits.timeout, self.ask_leader(leader, led)));
         }
-        let outcomes = leaders.into_iter().zip(join_all(asked).await);
+        let outcomes = leaders.into_iter().zip(join_all(requested).await);
         waits.late_leaders.extend(outcomes.filter(|(_, outcome)| outcome.is_none()).map(|(leader, _)| leader));
     }
 
@@ -328,18 +328,20 @@ impl GroupLags {
     }
 
     async fn ask_leader(&self, leader: BrokerId, mut partitions: Vec<&mut MeasuredPartition>) {
-        let asked_max = if leader == self.node { usize::MAX } else { POSITIONS_MAX };
-        for asked in partitions.chunks_mut(asked_max) {
+        let requested_max = if leader == self.node { usize::MAX } else { POSITIONS_MAX };
+        for requested in partitions.chunks_mut(requested_max) {
             let answer = if leader == self.node {
-                let positions: Vec<_> = asked.iter().map(|it| (it.at.id, it.at.offset)).collect();
+                let positions: Vec<_> = requested.iter().map(|it| (it.at.id, it.at.offset)).collect();
                 Ok(self.unread.find(&positions).await)
             } else {
-                let positions = asked.iter().map(|it| (it.at.topic.to_string(), it.at.id.partition, it.at.offset));
-                let question = FindUnread { positions: positions.collect() };
-                self.client.ask(Destination::Node(leader), &question).await
+                let positions = requested.iter().map(|it| (it.at.topic.to_string(), it.at.id.partition, it.at.offset));
+                let request = FindUnread { positions: positions.collect() };
+                self.client.ask(Destination::Node(leader), &request).await
             };
             match answer {
-                Ok(answer) => asked.iter_mut().zip(answer).for_each(|(partition, unread)| partition.unread = unread),
+                Ok(answer) => {
+                    requested.iter_mut().zip(answer).for_each(|(partition, unread)| partition.unread = unread)
+                }
                 Err(why) => return tracing::debug!(%why, "cannot get consumer lag details from a partition leader"),
             }
         }

@@ -388,7 +388,7 @@ impl Originals<'_> {
     /// Key and value of a record; `None` if it is gone or cannot be read.
     async fn find(&mut self, offset: Offset) -> Option<Content> {
         if !(self.read.0..self.read.1).contains(&offset) {
-            let asked = ReadRequest {
+            let requested = ReadRequest {
                 from: offset,
                 bytes_max: READ_BYTES,
                 at_least_one: true,
@@ -397,7 +397,7 @@ impl Originals<'_> {
                 last_fetched_epoch: -1,
                 leader_only: false,
             };
-            let read = self.hosted.partition.read_from_either_tier(asked).await.ok()?;
+            let read = self.hosted.partition.read_from_either_tier(requested).await.ok()?;
             self.known = BTreeMap::new();
             self.read = (offset, offset + 1);
             let choice = RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: self.record_bytes_max };

@@ -191,7 +191,7 @@ impl ShareFetch {
             let Some(next) = next.filter(|_| records_max > 0 && (is_first || bytes_left > 0)) else {
                 return Ok(shared);
             };
-            let asked = ReadRequest {
+            let requested = ReadRequest {
                 from: next.from,
                 bytes_max: bytes_left.min(READ_BYTES),
                 at_least_one: is_first,
@@ -200,7 +200,7 @@ impl ShareFetch {
                 last_fetched_epoch: -1,
                 leader_only: true,
             };
-            let read = match hosted.partition.read(asked).await {
+            let read = match hosted.partition.read(requested).await {
                 Ok(read) if !read.batches.is_empty() => read,
                 // The log may have been shortened at its start meanwhile; the next read knows.
                 Ok(_) | Err(ErrorCode::OffsetOutOfRange) => return Ok(shared),
@@ -229,9 +229,9 @@ impl ShareFetch {
         (read, log): (Read, &[LogBatch]),
         shared: &mut SharedRecords,
     ) -> bool {
-        let asked =
+        let requested =
             AcquireRequest { member: &self.member, read: next, batches: log, records_max, is_strict: self.is_strict };
-        let acquired = hosted.acquire(groups, &asked);
+        let acquired = hosted.acquire(groups, &requested);
         let is_wanted = |header: BatchHeader| {
             let first_behind = acquired.ranges.partition_point(|range| range.last < header.base_offset);
             acquired.ranges.get(first_behind).is_some_and(|range| range.first <= header.last_offset())

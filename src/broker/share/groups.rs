@@ -198,8 +198,8 @@ impl ShareGroups {
         hosted: &HostedSharePartition,
         settings: &ShareSettings,
     ) -> Result<(SharePartition, i32), ErrorCode> {
-        let asked = ReadShareState { key: hosted.key.clone(), leader_epoch: hosted.leader_epoch };
-        let stored = self.persister.ask(vec![asked]).await.pop().unwrap_or(Err(ErrorCode::UnknownServerError));
+        let requested = ReadShareState { key: hosted.key.clone(), leader_epoch: hosted.leader_epoch };
+        let stored = self.persister.ask(vec![requested]).await.pop().unwrap_or(Err(ErrorCode::UnknownServerError));
         let stored = stored.map_err(|code| match code {
             ErrorCode::FencedLeaderEpoch => ErrorCode::NotLeaderOrFollower,
             ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
@@ -297,9 +297,9 @@ pub async fn await_free_session(groups: &ShareGroups, sessions_max: usize) {
 
 /// The retries in every share partition that this broker knows, or in those of one group.
 pub fn retries_of(groups: &ShareGroups, group: Option<&str>) -> Vec<PartitionRetries> {
-    let is_asked = |key: &SharePartitionKey| group.is_none_or(|group| *key.group == *group);
+    let is_requested = |key: &SharePartitionKey| group.is_none_or(|group| *key.group == *group);
     let mut all = groups.counters.of(group);
-    for hosted in groups.all_hosted().into_iter().filter(|hosted| is_asked(&hosted.key)) {
+    for hosted in groups.all_hosted().into_iter().filter(|hosted| is_requested(&hosted.key)) {
         let Some(waiting) = hosted.waiting() else { continue };
         let new = || PartitionRetries::new(&hosted.key, hosted.partition.topic());
         all.entry(hosted.key.clone()).or_insert_with(new).retries.waiting = waiting;

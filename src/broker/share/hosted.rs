@@ -183,13 +183,13 @@ impl HostedSharePartition {
     }
 
     /// Gives records that were read to a member.
-    pub fn acquire(self: &Arc<Self>, groups: &Arc<ShareGroups>, asked: &AcquireRequest<'_>) -> Acquired {
+    pub fn acquire(self: &Arc<Self>, groups: &Arc<ShareGroups>, requested: &AcquireRequest<'_>) -> Acquired {
         let now_ms = groups.elapsed_ms();
         let acquired = {
             let mut state = self.state.lock();
             let limits = state.limits;
             let nothing = Acquired::default;
-            state.records().map_or_else(nothing, |records| records.acquire(asked, &limits, now_ms))
+            state.records().map_or_else(nothing, |records| records.acquire(requested, &limits, now_ms))
         };
         self.report_events(groups);
         self.watch_deadlines(groups);

@@ -49,11 +49,11 @@ impl ShareStateCall for InitializeShareState {
         &self.key
     }
 
-    fn message(group: &str, asked: ByTopic<&Self>) -> InitializeShareGroupStateRequest {
+    fn message(group: &str, requested: ByTopic<&Self>) -> InitializeShareGroupStateRequest {
         use initialize_share_group_state_request::{InitializeStateData, PartitionData};
-        let topics = map(asked, |(partition, asked)| {
+        let topics = map(requested, |(partition, requested)| {
             let data = PartitionData::default().with_partition(partition);
-            data.with_state_epoch(asked.state_epoch).with_start_offset(asked.start)
+            data.with_state_epoch(requested.state_epoch).with_start_offset(requested.start)
         });
         let topic = |(id, partitions)| InitializeStateData::default().with_topic_id(id).with_partitions(partitions);
         InitializeShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
@@ -72,10 +72,10 @@ impl ShareStateCall for ReadShareState {
         &self.key
     }
 
-    fn message(group: &str, asked: ByTopic<&Self>) -> ReadShareGroupStateRequest {
+    fn message(group: &str, requested: ByTopic<&Self>) -> ReadShareGroupStateRequest {
         use read_share_group_state_request::{PartitionData, ReadStateData};
-        let topics = map(asked, |(partition, asked)| {
-            PartitionData::default().with_partition(partition).with_leader_epoch(asked.leader_epoch)
+        let topics = map(requested, |(partition, requested)| {
+            PartitionData::default().with_partition(partition).with_leader_epoch(requested.leader_epoch)
         });
         let topic = |(id, partitions)| ReadStateData::default().with_topic_id(id).with_partitions(partitions);
         ReadShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
@@ -111,21 +111,21 @@ impl ShareStateCall for WriteShareState {
         &self.key
     }
 
-    fn message(group: &str, asked: ByTopic<&Self>) -> WriteShareGroupStateRequest {
+    fn message(group: &str, requested: ByTopic<&Self>) -> WriteShareGroupStateRequest {
         use write_share_group_state_request::{PartitionData, StateBatch, WriteStateData};
-        let topics = map(asked, |(partition, asked)| {
-            let batches = asked.batches.iter().map(|batch| {
+        let topics = map(requested, |(partition, requested)| {
+            let batches = requested.batches.iter().map(|batch| {
                 let data = StateBatch::default().with_first_offset(batch.first).with_last_offset(batch.last);
                 data.with_delivery_state(batch.state as i8).with_delivery_count(batch.count)
             });
             let mut data = PartitionData::default()
                 .with_partition(partition)
-                .with_state_epoch(asked.state_epoch)
-                .with_leader_epoch(asked.leader_epoch)
-                .with_start_offset(asked.start)
+                .with_state_epoch(requested.state_epoch)
+                .with_leader_epoch(requested.leader_epoch)
+                .with_start_offset(requested.start)
                 .with_state_batches(batches.collect());
             let aside = &mut data.unknown_tagged_fields;
-            bridge::carry_i32(aside, bridge::DELIVERY_COMPLETE_COUNT, asked.complete_count);
+            bridge::carry_i32(aside, bridge::DELIVERY_COMPLETE_COUNT, requested.complete_count);
             data
         });
         let topic = |(id, partitions)| WriteStateData::default().with_topic_id(id).with_partitions(partitions);
@@ -145,9 +145,9 @@ impl ShareStateCall for DeleteShareState {
         &self.key
     }
 
-    fn message(group: &str, asked: ByTopic<&Self>) -> DeleteShareGroupStateRequest {
+    fn message(group: &str, requested: ByTopic<&Self>) -> DeleteShareGroupStateRequest {
         use delete_share_group_state_request::{DeleteStateData, PartitionData};
-        let topics = map(asked, |(partition, _)| PartitionData::default().with_partition(partition));
+        let topics = map(requested, |(partition, _)| PartitionData::default().with_partition(partition));
         let topic = |(id, partitions)| DeleteStateData::default().with_topic_id(id).with_partitions(partitions);
         DeleteShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }
@@ -165,10 +165,10 @@ impl ShareStateCall for SummarizeShareState {
         &self.key
     }
 
-    fn message(group: &str, asked: ByTopic<&Self>) -> ReadShareGroupStateSummaryRequest {
+    fn message(group: &str, requested: ByTopic<&Self>) -> ReadShareGroupStateSummaryRequest {
         use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
         // Nothing is fenced by a summary, so no leader epoch is checked.
-        let topics = map(asked, |(partition, _)| PartitionData::default().with_partition(partition));
+        let topics = map(requested, |(partition, _)| PartitionData::default().with_partition(partition));
         let topic = |(id, partitions)| ReadStateSummaryData::default().with_topic_id(id).with_partitions(partitions);
         ReadShareGroupStateSummaryRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }

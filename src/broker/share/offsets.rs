@@ -80,8 +80,8 @@ impl ShareOffsets {
         group: &GroupId,
         ids: &[TopicIdPartition],
     ) -> Vec<(SharePartitionProgress, i64)> {
-        let asked = ids.iter().map(|id| SummarizeShareState { key: SharePartitionKey::new(group, *id) });
-        let summaries = self.persister.ask(asked.collect()).await;
+        let requested = ids.iter().map(|id| SummarizeShareState { key: SharePartitionKey::new(group, *id) });
+        let summaries = self.persister.ask(requested.collect()).await;
         let image = self.metadata.image();
         let here = |id: TopicIdPartition| Some(self.partitions.hosted(id).ok()?.offsets_if_any()?.high_watermark);
         let elsewhere: BTreeSet<TopicIdPartition> = ids.iter().copied().filter(|id| here(*id).is_none()).collect();
@@ -122,8 +122,8 @@ impl ShareOffsets {
         let begin = BeginShareDeletion { group: group.clone(), topics };
         let ShareDeletion { partitions } = self.groups.send(group, begin).await??;
         let ids: Vec<TopicIdPartition> = partitions.into_iter().collect();
-        let asked = ids.iter().map(|id| DeleteShareState { key: SharePartitionKey::new(group, *id) });
-        let answers = self.persister.ask(asked.collect()).await;
+        let requested = ids.iter().map(|id| DeleteShareState { key: SharePartitionKey::new(group, *id) });
+        let answers = self.persister.ask(requested.collect()).await;
         let mut outcomes = BTreeMap::new();
         for (id, answer) in ids.iter().zip(answers) {
             let outcome = outcomes.entry(id.topic).or_insert(ErrorCode::None);

@@ -86,12 +86,12 @@ impl SharePersister {
 
     /// Has the share coordinators decide requests about share partitions, of any groups. One answer for each request,
     /// in order; a retriable error only after the retries have timed out.
-    pub async fn ask<Q: ShareStateCall>(&self, asked: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
-        let mut answers: Vec<_> = asked.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
-        let mut left: Vec<usize> = (0..asked.len()).collect();
+    pub async fn ask<Q: ShareStateCall>(&self, requested: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
+        let mut answers: Vec<_> = requested.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
+        let mut left: Vec<usize> = (0..requested.len()).collect();
         let mut backoff = RETRIES.begin(&self.env);
         while !left.is_empty() {
-            for (place, answer) in Box::pin(self.ask_each_coordinator(&asked, &left)).await {
+            for (place, answer) in Box::pin(self.query_each_coordinator(&requested, &left)).await {
                 answers[place] = answer;
             }
             left.retain(|place| answers[*place].as_ref().err().is_some_and(|code| is_retriable(*code)));
@@ -103,28 +103,28 @@ impl SharePersister {
     }
 
     /// Sends each of the requests at `places` to its coordinator, once.
-    async fn ask_each_coordinator<Q: ShareStateCall>(&self, asked: &[Q], places: &[usize]) -> PlacedAnswers<Q> {
+    async fn query_each_coordinator<Q: ShareStateCall>(&self, requested: &[Q], places: &[usize]) -> PlacedAnswers<Q> {
         if self.topics.ensure_internal_topic(SHARE_GROUP_STATE).await.is_err() {
             return Vec::new();
         }
         let image = self.metadata.image();
         let mut by_broker: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
         for place in places {
-            if let Some(broker) = coordinator_of(&image, CoordinatorType::Share, &asked[*place].key().to_string()) {
+            if let Some(broker) = coordinator_of(&image, CoordinatorType::Share, &requested[*place].key().to_string()) {
                 by_broker.entry(broker).or_default().push(*place);
             }
         }
         let here = by_broker.remove(&self.node).unwrap_or_default();
         let here = here.into_iter().map(|place| {
-            let request = asked[place].clone();
+            let request = requested[place].clone();
             let answer = self.coordinator.send(&request.key().to_string(), request);
             async move { (place, answer.await) }
         });
         let mut elsewhere = Vec::new();
         for (broker, places) in by_broker {
             let mut by_group: BTreeMap<&Arc<str>, Vec<usize>> = BTreeMap::new();
-            places.into_iter().for_each(|place| by_group.entry(&asked[place].key().group).or_default().push(place));
-            elsewhere.extend(by_group.into_values().map(|places| self.ask_broker(broker, asked, places)));
+            places.into_iter().for_each(|place| by_group.entry(&requested[place].key().group).or_default().push(place));
+            elsewhere.extend(by_group.into_values().map(|places| self.query_broker(broker, requested, places)));
         }
         let (mut answers, others) = tokio::join!(join_all(here), join_all(elsewhere));
         answers.extend(others.into_iter().flatten());
@@ -132,16 +132,16 @@ impl SharePersister {
     }
 
     /// Sends requests of one group to another broker.
-    async fn ask_broker<Q: ShareStateCall>(
+    async fn query_broker<Q: ShareStateCall>(
         &self,
         broker: BrokerId,
-        asked: &[Q],
+        requested: &[Q],
         places: Vec<usize>,
     ) -> PlacedAnswers<Q> {
         let mut by_id = BTreeMap::new();
         let mut topics = ByTopic::new();
         for place in places {
-            let request = &asked[place];
+            let request = &requested[place];
             let id = request.key().id();
             by_id.insert(id, place);
             match topics.last_mut().filter(|(topic, _)| *topic == Uuid::from(id.topic)) {
@@ -149,7 +149,7 @@ impl SharePersister {
                 None => topics.push((id.topic.into(), vec![(id.partition, request)])),
             }
         }
-        let group = by_id.values().next().map_or("", |place| &*asked[*place].key().group);
+        let group = by_id.values().next().map_or("", |place| &*requested[*place].key().group);
         let message = Q::message(group, topics);
         let answer = match self.client.send(Destination::Node(broker), Q::VERSION, &message).await {
             Ok(answer) => answer,
@@ -170,9 +170,9 @@ impl SharePersister {
     /// Passes requests of another broker to the shards of this one. The answers come in the same order.
     pub fn coordinate<Q: ShareStateCall>(
         &self,
-        asked: ByTopic<Result<Q, ErrorCode>>,
+        requested: ByTopic<Result<Q, ErrorCode>>,
     ) -> BoxFuture<'static, ByTopic<Result<Q::Answer, ErrorCode>>> {
-        let topics: Vec<_> = asked
+        let topics: Vec<_> = requested
             .into_iter()
             .map(|(topic, partitions)| {
                 let partitions = partitions.into_iter().map(|(partition, request)| {

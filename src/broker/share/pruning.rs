@@ -24,8 +24,8 @@ impl SharePersister {
                     continue;
                 }
                 // A shard that is loading is pruned the next time.
-                let asked = self.coordinator.send_to_partition(partition.index(), FirstNeededOffset);
-                let Ok(first) = asked.await else { continue };
+                let requested = self.coordinator.send_to_partition(partition.index(), FirstNeededOffset);
+                let Ok(first) = requested.await else { continue };
                 let is_new = partition.offsets().is_ok_and(|offsets| offsets.log_start < first);
                 if is_new && let Err(code) = partition.delete_records(first).await {
                     tracing::warn!(partition = ?partition, first, %code, "cannot prune share group state");

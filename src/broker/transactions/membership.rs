@@ -33,7 +33,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(1);
 
 /// A question about partitions of one transaction.
 #[derive(Clone, Debug)]
-pub struct MembershipQuestion {
+pub struct MembershipQuery {
     pub id: TransactionalId,
     pub producer: ProducerIdentity,
     pub topics: Vec<TransactionTopic>,
@@ -88,14 +88,13 @@ impl TransactionManager {
         };
         let mut verified: Vec<_> = writes.iter().map(begin).collect();
         let mut topics = Vec::new();
-        let asked = verified.iter().zip(writes).filter(|(begun, _)| matches!(begun, Ok(Verified::By(_))));
-        asked.for_each(|(_, (partition, _))| push_partition(&mut topics, partition.topic(), partition.index()));
+        let requested = verified.iter().zip(writes).filter(|(begun, _)| matches!(begun, Ok(Verified::By(_))));
+        requested.for_each(|(_, (partition, _))| push_partition(&mut topics, partition.topic(), partition.index()));
         if topics.is_empty() {
             return verified;
         }
-        let question =
-            MembershipQuestion { id: client.id.clone(), producer: client.producer, topics, adds: client.adds };
-        let mut codes = self.ask_coordinator(question).await.into_iter();
+        let request = MembershipQuery { id: client.id.clone(), producer: client.producer, topics, adds: client.adds };
+        let mut codes = self.query_coordinator(request).await.into_iter();
         for begun in verified.iter_mut().filter(|begun| matches!(begun, Ok(Verified::By(_)))) {
             match codes.next() {
                 Some(ErrorCode::None) => {}
@@ -109,7 +108,7 @@ impl TransactionManager {
     }
 
     /// Asks the coordinator of a transaction, wherever it is. One code for each partition, in order.
-    async fn ask_coordinator(&self, question: MembershipQuestion) -> Vec<ErrorCode> {
+    async fn query_coordinator(&self, request: MembershipQuery) -> Vec<ErrorCode> {
         let retries = {
             let config = self.config.load();
             RetryPolicy {
@@ -122,13 +121,13 @@ impl TransactionManager {
         };
         let mut backoff = retries.begin(&self.env);
         loop {
-            let coordinator = coordinator_of(&self.metadata.image(), CoordinatorType::Transaction, &question.id);
+            let coordinator = coordinator_of(&self.metadata.image(), CoordinatorType::Transaction, &request.id);
             let codes = match coordinator {
-                Some(broker) if broker == self.node => return self.answer(question).await,
-                Some(broker) => self.ask_broker(broker, &question).await,
+                Some(broker) if broker == self.node => return self.answer(request).await,
+                Some(broker) => self.query_broker(broker, &request).await,
                 None => Err(ErrorCode::CoordinatorNotAvailable),
             };
-            let codes = codes.unwrap_or_else(|code| vec![code; partitions_of(&question.topics).count()]);
+            let codes = codes.unwrap_or_else(|code| vec![code; partitions_of(&request.topics).count()]);
             if !codes.first().is_some_and(|code| (retries.is_retriable)(*code)) || !backoff.wait().await {
                 return codes;
             }
@@ -136,8 +135,8 @@ impl TransactionManager {
     }
 
     /// Answers a question about a transaction that this broker coordinates.
-    pub async fn answer(&self, question: MembershipQuestion) -> Vec<ErrorCode> {
-        let MembershipQuestion { id, producer, topics, adds } = question;
+    pub async fn answer(&self, request: MembershipQuery) -> Vec<ErrorCode> {
+        let MembershipQuery { id, producer, topics, adds } = request;
         let count = partitions_of(&topics).count();
         if adds {
             let add = AddPartitions { id: id.clone(), producer, topics, client_version: EPOCH_PER_TRANSACTION };
@@ -151,17 +150,17 @@ impl TransactionManager {
         }
     }
 
-    async fn ask_broker(&self, broker: BrokerId, question: &MembershipQuestion) -> Result<Vec<ErrorCode>, ErrorCode> {
+    async fn query_broker(&self, broker: BrokerId, query: &MembershipQuery) -> Result<Vec<ErrorCode>, ErrorCode> {
         let topic = |topic: &TransactionTopic| {
             let name = topic_name(&topic.topic);
             AddPartitionsToTxnTopic::default().with_name(name).with_partitions(topic.partitions.clone())
         };
         let transaction = AddPartitionsToTxnTransaction::default()
-            .with_transactional_id(WireTransactionalId(text(&question.id)))
-            .with_producer_id(WireProducerId(question.producer.id))
-            .with_producer_epoch(question.producer.epoch)
-            .with_verify_only(!question.adds)
-            .with_topics(question.topics.iter().map(topic).collect());
+            .with_transactional_id(WireTransactionalId(text(&query.id)))
+            .with_producer_id(WireProducerId(query.producer.id))
+            .with_producer_epoch(query.producer.epoch)
+            .with_verify_only(!query.adds)
+            .with_topics(query.topics.iter().map(topic).collect());
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
         let answer = self.coordinators.send(Destination::Node(broker), VERSION, &request).await;
         let answer = answer.map_err(|why| {
@@ -171,7 +170,7 @@ impl TransactionManager {
                 _ => ErrorCode::NetworkException,
             }
         })?;
-        codes(answer, partitions_of(&question.topics).count())
+        codes(answer, partitions_of(&query.topics).count())
     }
 }
 

@@ -73,8 +73,8 @@ impl KafkaClient {
     ) -> Vec<Result<StoredCommits, ClientError>> {
         let mut found = Vec::with_capacity(groups.len());
         for groups in groups.chunks(GROUPS_AT_ONCE) {
-            let asked: Vec<_> = groups.iter().map(|group| self.commits_of(group, stable)).collect();
-            found.extend(join_all(asked).await);
+            let requested: Vec<_> = groups.iter().map(|group| self.commits_of(group, stable)).collect();
+            found.extend(join_all(requested).await);
         }
         found
     }

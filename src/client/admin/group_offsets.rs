@@ -67,8 +67,8 @@ impl KafkaClient {
                 .with_committed_metadata(Some(text(&commits[name].metadata)))
         };
         let topics = by_topic(&names).map(|(topic, names)| {
-            let asked = OffsetCommitRequestTopic::default().with_name(text(topic).into());
-            asked.with_partitions(names.iter().map(partition).collect())
+            let requested = OffsetCommitRequestTopic::default().with_name(text(topic).into());
+            requested.with_partitions(names.iter().map(partition).collect())
         });
         let request = OffsetCommitRequest::default()
             .with_group_id(text(group).into())
@@ -88,8 +88,8 @@ impl KafkaClient {
         let partition =
             |name: &PartitionName| OffsetDeleteRequestPartition::default().with_partition_index(name.partition);
         let topics = by_topic(names).map(|(topic, names)| {
-            let asked = OffsetDeleteRequestTopic::default().with_name(text(topic).into());
-            asked.with_partitions(names.iter().map(partition).collect())
+            let requested = OffsetDeleteRequestTopic::default().with_name(text(topic).into());
+            requested.with_partitions(names.iter().map(partition).collect())
         });
         let request = OffsetDeleteRequest::default().with_group_id(text(group).into()).with_topics(topics.collect());
         let deleted = self.call(coordinator(group), 0..=0, &request, |response| {
@@ -110,7 +110,7 @@ pub(super) fn coordinator(group: &str) -> Destination<'_> {
 /// The code of each partition that was `asked` about. One that a retry may mend refuses the whole response.
 pub(super) fn partition_codes<'a>(
     group: &str,
-    asked: &[PartitionName],
+    requested: &[PartitionName],
     answered: impl Iterator<Item = (&'a str, i32, i16)>,
 ) -> Result<PartitionCodes, Refusal> {
     let answered = answered.map(|(topic, index, code)| (PartitionName::new(topic, index), ErrorCode::from_code(code)));
@@ -123,7 +123,7 @@ pub(super) fn partition_codes<'a>(
         }
         Ok((name.clone(), code))
     };
-    asked.iter().map(outcome).collect()
+    requested.iter().map(outcome).collect()
 }
 
 #[cfg(test)]
@@ -131,8 +131,8 @@ mod tests {
     use super::*;
 
     fn check(answered: &[(i32, ErrorCode)]) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let asked = [PartitionName::new("t", 0), PartitionName::new("t", 1)];
-        let codes = partition_codes("g", &asked, answered.iter().map(|(index, code)| ("t", *index, code.code())));
+        let requested = [PartitionName::new("t", 0), PartitionName::new("t", 1)];
+        let codes = partition_codes("g", &requested, answered.iter().map(|(index, code)| ("t", *index, code.code())));
         codes.map(|codes| codes.into_values().collect()).map_err(|refusal| refusal.code)
     }
 

@@ -195,7 +195,7 @@ impl KafkaClient {
         let to = Destination::Node(coordinator);
         let ids = ids.iter().map(|id| GroupId(text(id))).collect();
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-        let asked = self.attempt(to, 0..=1, &request, |response| {
+        let requested = self.attempt(to, 0..=1, &request, |response| {
             let mut described = Vec::new();
             let mut others = Vec::new();
             for group in response.groups {
@@ -209,16 +209,16 @@ impl KafkaClient {
             }
             Ok((described, others))
         });
-        let (mut described, others) = match asked.await {
+        let (mut described, others) = match requested.await {
             Err(ClientError::NoCommonVersion { .. }) => (Vec::new(), request.group_ids.clone()),
-            asked => asked?,
+            requested => requested?,
         };
         if others.is_empty() {
             return Ok(described);
         }
         // Up to version 5, a group that does not exist has no error and the state `Dead`.
         let request = DescribeGroupsRequest::default().with_groups(others);
-        let asked = self.attempt(to, 0..=5, &request, |response| {
+        let requested = self.attempt(to, 0..=5, &request, |response| {
             for group in response.groups {
                 if is_told(group.error_code, &group.group_id, hidden)? && group.group_state.as_str() != "Dead" {
                     described.push(classic_group(&group, coordinator));
@@ -226,7 +226,7 @@ impl KafkaClient {
             }
             Ok(described)
         });
-        asked.await
+        requested.await
     }
 }
 

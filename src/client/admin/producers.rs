@@ -43,12 +43,12 @@ impl KafkaClient {
     ) -> BTreeMap<PartitionName, Result<Vec<PartitionProducer>, ClientError>> {
         let request = |names: &[PartitionName]| {
             let topics = by_topic(names).map(|(topic, names)| {
-                let asked = TopicRequest::default().with_name(text(topic).into());
-                asked.with_partition_indexes(names.iter().map(|name| name.partition).collect())
+                let requested = TopicRequest::default().with_name(text(topic).into());
+                requested.with_partition_indexes(names.iter().map(|name| name.partition).collect())
             });
             DescribeProducersRequest::default().with_topics(topics.collect())
         };
-        let described = self.ask_leaders(partitions, 0..=0, request, |response| {
+        let described = self.query_leaders(partitions, 0..=0, request, |response| {
             let mut found = BTreeMap::new();
             for topic in &response.topics {
                 for one in &topic.partitions {

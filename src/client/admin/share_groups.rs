@@ -38,8 +38,8 @@ impl KafkaClient {
     /// The start offsets of a share group, for the topics that this client may describe. A partition that the group
     /// has not begun to read is left out.
     async fn share_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, KeptOffset>, ClientError> {
-        let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text(group).into());
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked.with_topics(None)]);
+        let requested = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text(group).into());
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested.with_topics(None)]);
         let described = self.call(coordinator(group), 0..=1, &request, |response| {
             let subject = format_args!("group {group}");
             let found = response.groups.first().ok_or_else(|| Refusal::missing(subject))?;
@@ -70,12 +70,12 @@ impl KafkaClient {
     ) -> Result<PartitionCodes, ClientError> {
         let names: Vec<_> = offsets.keys().cloned().collect();
         let partition = |name: &PartitionName| {
-            let asked = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(name.partition);
-            asked.with_start_offset(offsets[name])
+            let requested = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(name.partition);
+            requested.with_start_offset(offsets[name])
         };
         let topics = by_topic(&names).map(|(topic, names)| {
-            let asked = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(text(topic).into());
-            asked.with_partitions(names.iter().map(partition).collect())
+            let requested = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(text(topic).into());
+            requested.with_partitions(names.iter().map(partition).collect())
         });
         let request = AlterShareGroupOffsetsRequest::default().with_group_id(text(group).into());
         let request = request.with_topics(topics.collect());

@@ -19,7 +19,7 @@ use ottla_wire::Malformed;
 use ottla_wire::primitives::{Cursor, put_length};
 
 /// The request, about one group.
-struct StreamsGroupQuestion(String);
+struct StreamsGroupRequest(String);
 
 /// What the response says of its first group.
 #[derive(Default, Debug)]
@@ -40,7 +40,7 @@ type SubtopologySources = BTreeMap<String, Vec<String>>;
 impl KafkaClient {
     /// Asks one coordinator, once.
     pub(super) async fn describe_streams_group(&self, at: BrokerId, id: &str) -> Result<GroupMembership, ClientError> {
-        let request = StreamsGroupQuestion(id.to_owned());
+        let request = StreamsGroupRequest(id.to_owned());
         let described = self.attempt(Destination::Node(at), 0..=0, &request, |group| {
             let message = group.error_message.as_deref().map(text);
             Refusal::check_with(group.error_code, format_args!("group {id}"), message.as_ref())?;
@@ -175,7 +175,7 @@ impl FlexibleFields<'_> {
     }
 }
 
-impl StreamsGroupQuestion {
+impl StreamsGroupRequest {
     fn body(&self) -> BytesMut {
         let mut body = BytesMut::new();
         put_length(&mut body, true, Some(1));
@@ -187,12 +187,12 @@ impl StreamsGroupQuestion {
     }
 }
 
-impl Request for StreamsGroupQuestion {
+impl Request for StreamsGroupRequest {
     const KEY: i16 = 89;
     type Response = StreamsGroupAnswer;
 }
 
-impl Encodable for StreamsGroupQuestion {
+impl Encodable for StreamsGroupRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, _: i16) -> anyhow::Result<()> {
         buf.put_slice(&self.body());
         Ok(())
@@ -212,8 +212,8 @@ impl Decodable for StreamsGroupAnswer {
 }
 
 // `Request` demands both directions of both messages.
-impl Decodable for StreamsGroupQuestion {
-    fn decode<B: ByteBuf>(_: &mut B, _: i16) -> anyhow::Result<StreamsGroupQuestion> {
+impl Decodable for StreamsGroupRequest {
+    fn decode<B: ByteBuf>(_: &mut B, _: i16) -> anyhow::Result<StreamsGroupRequest> {
         Err(anyhow!("internal error: request decoding is not implemented in the client"))
     }
 }
@@ -228,17 +228,17 @@ impl Encodable for StreamsGroupAnswer {
     }
 }
 
-impl Message for StreamsGroupQuestion {
+impl Message for StreamsGroupRequest {
     const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
     const DEPRECATED_VERSIONS: Option<VersionRange> = None;
 }
 
 impl Message for StreamsGroupAnswer {
-    const VERSIONS: VersionRange = StreamsGroupQuestion::VERSIONS;
+    const VERSIONS: VersionRange = StreamsGroupRequest::VERSIONS;
     const DEPRECATED_VERSIONS: Option<VersionRange> = None;
 }
 
-impl HeaderVersion for StreamsGroupQuestion {
+impl HeaderVersion for StreamsGroupRequest {
     fn header_version(_: i16) -> i16 {
         2
     }
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn the_messages_have_the_shapes_of_kafka() {
-        guard::walk(schema::request(89, 0).unwrap(), &StreamsGroupQuestion("job".into()).body()).unwrap();
+        guard::walk(schema::request(89, 0).unwrap(), &StreamsGroupRequest("job".into()).body()).unwrap();
         let mut generator = Generator::new(1);
         let mut members = 0;
         for _ in 0..200 {

@@ -53,8 +53,8 @@ impl ConsumerCore {
                 .with_committed_metadata(Some(text(&offsets[name].metadata)))
         };
         let topics = by_topic(&names).map(|(topic, names)| {
-            let asked = OffsetCommitRequestTopic::default().with_name(text(topic).into());
-            asked.with_partitions(names.iter().map(partition).collect())
+            let requested = OffsetCommitRequestTopic::default().with_name(text(topic).into());
+            requested.with_partitions(names.iter().map(partition).collect())
         });
         let mut request =
             OffsetCommitRequest::default().with_group_id(text(group).into()).with_topics(topics.collect());
@@ -97,8 +97,8 @@ impl ConsumerCore {
     ) -> Result<BTreeMap<PartitionName, GroupPosition>, ClientError> {
         let group = &self.settings.group;
         let topics = by_topic(partitions).map(|(topic, names)| {
-            let asked = OffsetFetchRequestTopic::default().with_name(text(topic).into());
-            asked.with_partition_indexes(names.iter().map(|name| name.partition).collect())
+            let requested = OffsetFetchRequestTopic::default().with_name(text(topic).into());
+            requested.with_partition_indexes(names.iter().map(|name| name.partition).collect())
         });
         let request =
             OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(topics.collect()));

@@ -9,7 +9,7 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::retry::is_retriable;
 use crate::routes::Destination;
-use ottla_admin::framing::{ADMIN_API, AnswerHead, join_question};
+use ottla_admin::framing::{ADMIN_API, AnswerHead, join_request};
 use ottla_admin::{Gathered, Inquiry, SilentNode};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
@@ -22,14 +22,14 @@ impl KafkaClient {
     /// Asks one broker, and retries by the policy of this client.
     pub async fn ask<I: Inquiry>(&self, to: Destination<'_>, request: &I) -> Result<I::Answer, ClientError> {
         let body = question(request)?;
-        self.retry(|| self.ask_once::<I>(to, body.clone())).await
+        self.retry(|| self.send_once::<I>(to, body.clone())).await
     }
 
     /// Asks all live brokers at the same time, once. One that fails or takes more than 3 seconds is `silent`; it is an
     /// error only if none answers.
     pub async fn ask_all<I: Inquiry>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
         let body = question(request)?;
-        self.gather(|node| self.ask_briefly::<I>(node, body.clone())).await
+        self.gather(|node| self.query_briefly::<I>(node, body.clone())).await
     }
 
     /// As [`KafkaClient::ask_all`], with what `ask` does for each broker.
@@ -57,13 +57,17 @@ impl KafkaClient {
         Ok(Gathered { answers, silent })
     }
 
-    pub(super) async fn ask_briefly<I: Inquiry>(&self, node: BrokerId, body: Bytes) -> Result<I::Answer, ClientError> {
-        let answer = self.env().timeout(ANSWER_TIMEOUT, self.ask_once::<I>(Destination::Node(node), body)).await;
+    pub(super) async fn query_briefly<I: Inquiry>(
+        &self,
+        node: BrokerId,
+        body: Bytes,
+    ) -> Result<I::Answer, ClientError> {
+        let answer = self.env().timeout(ANSWER_TIMEOUT, self.send_once::<I>(Destination::Node(node), body)).await;
         let late = || unavailable(format!("broker {node} did not respond within {} seconds", ANSWER_TIMEOUT.as_secs()));
         answer.unwrap_or_else(|| Err(late()))
     }
 
-    async fn ask_once<I: Inquiry>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
+    async fn send_once<I: Inquiry>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
         let broker = self.routes.find(to, self.request_timeout).await?;
         let unreadable = |why: &str| {
             let failure = PeerFailed::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
@@ -91,7 +95,7 @@ impl KafkaClient {
 
 pub(super) fn question<I: Inquiry>(request: &I) -> Result<Bytes, ClientError> {
     let json = serde_json::to_vec(request).map_err(|why| ClientError::Invalid(why.to_string()))?;
-    Ok(join_question(I::NAME, &json).into())
+    Ok(join_request(I::NAME, &json).into())
 }
 
 fn unavailable(why: String) -> ClientError {

@@ -76,10 +76,10 @@ pub async fn group_rows(
 
 /// A broker that predates pages sends its whole list.
 async fn page_of(client: &KafkaClient, node: BrokerId, request: &GroupPageRequest) -> Result<GroupPage, ClientError> {
-    match client.ask_briefly::<GroupPageRequest>(node, question(request)?).await {
+    match client.query_briefly::<GroupPageRequest>(node, question(request)?).await {
         Err(error) if error.lacks_facts() => {
             let all = question(&ListGroupOverviews { topic: request.topic.clone() })?;
-            let all = client.ask_briefly::<ListGroupOverviews>(node, all).await?;
+            let all = client.query_briefly::<ListGroupOverviews>(node, all).await?;
             let mut page = GroupPage { is_loading: all.is_loading || all.left_out > 0, ..GroupPage::default() };
             page.add(request, all.groups);
             Ok(page)

@@ -182,15 +182,15 @@ impl KafkaClient {
         topic: &str,
         stretch: SampledStretch,
     ) -> (SampledStretch, Result<Bytes, ClientError>) {
-        let asked = stored_batches(stretch.partition)
+        let requested = stored_batches(stretch.partition)
             .with_fetch_offset(stretch.offsets.start)
             .with_partition_max_bytes(STRETCH_BYTES);
-        let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
+        let requested = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![requested]);
         let request = FetchRequest::default()
             .with_replica_id(CONSUMER)
             .with_max_bytes(STRETCH_BYTES)
             .with_session_epoch(-1)
-            .with_topics(vec![asked]);
+            .with_topics(vec![requested]);
         let fetched = self.call(Destination::Leader(topic, stretch.partition), FETCH_VERSIONS, &request, |response| {
             Refusal::check(response.error_code, topic)?;
             let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();

@@ -60,17 +60,17 @@ impl KafkaClient {
 }
 
 /// All jobs that `asked` selects, archived ones included, page by page. An older broker returns every job.
-pub async fn all_jobs(client: &KafkaClient, mut asked: JobPageRequest) -> Result<JobList, ClientError> {
+pub async fn all_jobs(client: &KafkaClient, mut requested: JobPageRequest) -> Result<JobList, ClientError> {
     let mut list = JobList::default();
     loop {
-        let page = match client.ask(Destination::Any, &asked).await {
-            Err(error) if error.lacks_facts() && asked.after == 0 => return client.orders(None).await,
+        let page = match client.ask(Destination::Any, &requested).await {
+            Err(error) if error.lacks_facts() && requested.after == 0 => return client.orders(None).await,
             page => page?,
         };
         list.cluster_id = page.cluster_id;
         list.orders.extend(page.orders);
-        match page.next.filter(|next| *next > asked.after) {
-            Some(next) => asked.after = next,
+        match page.next.filter(|next| *next > requested.after) {
+            Some(next) => requested.after = next,
             None => return Ok(list),
         }
     }

@@ -26,8 +26,8 @@ impl KafkaClient {
     pub async fn cluster_status(&self, with_history: bool) -> Result<ClusterStatus, ClientError> {
         let cluster = self.describe_cluster().await?;
         let once = self.with_retries(RetryPolicy::NEVER).with_request_timeout(ANSWER_TIMEOUT);
-        let asked = NodeStatusRequest { with_history };
-        let replies = join_all(cluster.brokers.iter().map(|broker| once.reply_of(broker.id, &asked))).await;
+        let requested = NodeStatusRequest { with_history };
+        let replies = join_all(cluster.brokers.iter().map(|broker| once.reply_of(broker.id, &requested))).await;
         let mut found =
             ClusterFindings::of(cluster.id, cluster.brokers.iter().map(|it| it.id.0).zip(replies).collect());
         if found.source != StatusSource::Facts {
@@ -52,8 +52,8 @@ impl KafkaClient {
         Ok(found.judge(with_history))
     }
 
-    async fn reply_of(&self, node: BrokerId, asked: &NodeStatusRequest) -> NodeReply {
-        match self.env().timeout(ANSWER_TIMEOUT, self.ask(Destination::Node(node), asked)).await {
+    async fn reply_of(&self, node: BrokerId, requested: &NodeStatusRequest) -> NodeReply {
+        match self.env().timeout(ANSWER_TIMEOUT, self.ask(Destination::Node(node), requested)).await {
             Some(Ok(Some(report))) => NodeReply::Facts(Box::new(report)),
             Some(Ok(None)) => NodeReply::NotAllowed,
             Some(Err(error)) if error.lacks_facts() => NodeReply::WithoutFacts,

@@ -108,8 +108,9 @@ impl KafkaClient {
     }
 
     async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
-        let asked = UnstableWritesRequest { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
-        let Gathered { answers, mut silent } = self.ask_all(&asked).await?;
+        let requested =
+            UnstableWritesRequest { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
+        let Gathered { answers, mut silent } = self.ask_all(&requested).await?;
         let left_out = answers.iter().map(|(_, answer)| answer.left_out).sum();
         let mut writes: Vec<_> = answers.into_iter().flat_map(|(_, answer)| answer.writes).collect();
         let producer_ids = Vec::from_iter(writes.iter().map(|write| write.producer_id).collect::<BTreeSet<_>>());
@@ -120,7 +121,7 @@ impl KafkaClient {
         let owners = KnownOwners::of(&coordinators);
         silent.extend(coordinators.silent.iter().cloned());
         if writes.iter().any(|write| owners.standing(write).0 == TransactionStanding::Hanging) {
-            let again = self.ask_all(&asked).await?;
+            let again = self.ask_all(&requested).await?;
             let open: BTreeSet<_> = again.answers.iter().flat_map(|(_, answer)| &answer.writes).map(identity).collect();
             writes.retain(|write| open.contains(&identity(write)));
             silent.extend(again.silent.iter().cloned());

@@ -334,16 +334,16 @@ impl GroupShard {
         self.groups.iter().filter(|(id, _)| !id.starts_with(DELAY_GROUP_PREFIX))
     }
 
-    fn standings(&self, context: &DecisionContext<'_>, asked: &ReadGroupStandings) -> Vec<GroupStanding> {
-        let (only_group, only_topic) = match asked {
+    fn standings(&self, context: &DecisionContext<'_>, requested: &ReadGroupStandings) -> Vec<GroupStanding> {
+        let (only_group, only_topic) = match requested {
             ReadGroupStandings::Of(group) => (Some(group), None),
             ReadGroupStandings::Reading(topic) => (None, Some(topic)),
             ReadGroupStandings::All => (None, None),
         };
-        let is_asked = |topic: &TopicName| only_topic.is_none_or(|only| only == topic);
+        let is_requested = |topic: &TopicName| only_topic.is_none_or(|only| only == topic);
         let standing = |(id, entry): (&GroupId, &GroupEntry)| {
             let mut offsets = Vec::new();
-            let topics = self.offsets.topics_of(id).filter(|topic| is_asked(topic));
+            let topics = self.offsets.topics_of(id).filter(|topic| is_requested(topic));
             for topic in topics.filter_map(|topic| context.image.topics.by_name(topic)) {
                 for (partition, committed, pace) in self.offsets.paced(id, &topic.name) {
                     // A negative offset stands for none.
@@ -355,7 +355,7 @@ impl GroupShard {
             }
             let subscribed = entry.group.subscribed_topics().unwrap_or_default();
             let shared = self.share(id).map_or_else(Vec::new, ShareGroup::shared_partitions);
-            let is_user = subscribed.iter().chain(shared.iter().map(|shared| &shared.topic)).any(is_asked);
+            let is_user = subscribed.iter().chain(shared.iter().map(|shared| &shared.topic)).any(is_requested);
             let rebalances = || self.history.of(id).filter(|entry| entry.is_rebalance);
             (only_topic.is_none() || is_user || !offsets.is_empty()).then(|| GroupStanding {
                 listed: entry.listed(id),
@@ -491,8 +491,8 @@ impl Shard for GroupShard {
             }
             GroupRequest::ListGroups(request) => Decision::answer(id, GroupAnswer::ListGroups(self.list(&request))),
             GroupRequest::SummarizeGroups(_) => Decision::answer(id, GroupAnswer::SummarizeGroups(self.overview())),
-            GroupRequest::ReadGroupStandings(asked) => {
-                Decision::answer(id, GroupAnswer::ReadGroupStandings(self.standings(context, &asked)))
+            GroupRequest::ReadGroupStandings(requested) => {
+                Decision::answer(id, GroupAnswer::ReadGroupStandings(self.standings(context, &requested)))
             }
             GroupRequest::MemberStillConnected(request) => self.still_connected(context.now, request, id),
             GroupRequest::DeleteGroup(DeleteGroup(group)) => self.delete(&group, id),

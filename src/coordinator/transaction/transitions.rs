@@ -252,11 +252,11 @@ fn unite(topics: &mut Vec<TransactionTopic>, added: &[TransactionTopic]) -> bool
 }
 
 /// For each partition, in order, whether `topics` has it.
-pub fn contains_each(topics: &[TransactionTopic], asked: &[TransactionTopic]) -> Vec<bool> {
+pub fn contains_each(topics: &[TransactionTopic], requested: &[TransactionTopic]) -> Vec<bool> {
     let contains = |topic: &TransactionTopic| {
         let known = topics.binary_search_by(|known| known.topic.cmp(&topic.topic)).map(|at| &topics[at].partitions);
         let has = |index| known.is_ok_and(|known| known.binary_search(index).is_ok());
         topic.partitions.iter().map(has).collect::<Vec<_>>()
     };
-    asked.iter().flat_map(contains).collect()
+    requested.iter().flat_map(contains).collect()
 }

@@ -22,8 +22,8 @@ use ottla_image::history::History;
 use ottla_peer::Address;
 
 /// How long a voter may take to answer, and the pause before it is asked again.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-const ASK_PAUSE: Duration = Duration::from_millis(50);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a majority of empty voters waits for one that refuses connections: it may be starting.
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,21 +118,21 @@ impl RaftNode {
                 }
                 if let Some(members) = self.with_directories(&controllers) {
                     // The others vote only once they have asked again. A refusal would cost an election timeout.
-                    self.env.sleep(2 * ASK_PAUSE).await;
+                    self.env.sleep(2 * REQUEST_PAUSE).await;
                     return self.found(members, Founding::ByAll).await;
                 }
             }
             if !std::mem::replace(&mut has_said, true) {
                 tracing::info!("this controller has no metadata log, waiting for all initial controllers");
             }
-            self.env.sleep(ASK_PAUSE).await;
+            self.env.sleep(REQUEST_PAUSE).await;
         }
     }
 
     /// Pulls once from the `first` controller. The puller comes to it, too, but waits a second at each other controller
     /// on its way; it makes up for a failure here.
     async fn tell_directory(&self, first: &Address) {
-        let _ = self.sender.call(&self.sender.peer(first.clone()), None, &pull_at_once(), ASK_TIMEOUT).await;
+        let _ = self.sender.call(&self.sender.peer(first.clone()), None, &pull_at_once(), REQUEST_TIMEOUT).await;
     }
 
     /// The controllers as voters, once each of them has pulled from this one and so told its directory.
@@ -163,7 +163,7 @@ impl RaftNode {
             } else if self.has_waited(&mut majority_since, &logs, others) {
                 return Some(Founding::ByMajority);
             }
-            self.env.sleep(ASK_PAUSE).await;
+            self.env.sleep(REQUEST_PAUSE).await;
         }
         None
     }
@@ -221,7 +221,7 @@ impl RaftNode {
             let sender = self.sender.clone();
             // A conflict is acted on where it is noticed, and a voter that is away is no concern here.
             self.env.spawn(async move {
-                sender.call(&sender.peer(address), None, &PeerRequest::Provenance, ASK_TIMEOUT).await
+                sender.call(&sender.peer(address), None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await
             });
         }
     }
@@ -232,10 +232,10 @@ impl RaftNode {
 
     async fn ask(&self, address: &Address) -> PeerLog {
         let peer = self.sender.peer(address.clone());
-        let mut answer = self.sender.try_call(&peer, None, &PeerRequest::Provenance, ASK_TIMEOUT).await;
+        let mut answer = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
         if matches!(answer, Err(CallFailed::UnknownRequest(_))) {
             // An older release tells no provenance, but what it has committed.
-            answer = self.sender.try_call(&peer, None, &pull_at_once(), ASK_TIMEOUT).await;
+            answer = self.sender.try_call(&peer, None, &pull_at_once(), REQUEST_TIMEOUT).await;
         }
         match answer {
             Ok(PeerResponse::Provenance { provenance, .. }) if provenance.is_founded => PeerLog::Founded,
@@ -262,7 +262,7 @@ impl RaftNode {
             for (node, address) in waiting.clone() {
                 let other = VoterId::new(node, KafkaUuid::ZERO);
                 let peer = self.sender.peer(address);
-                match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
+                match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, REQUEST_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
                             "this node's metadata directory is empty, but the node is not a new controller (node \
@@ -285,7 +285,7 @@ impl RaftNode {
                 return true;
             }
             has_said = true;
-            self.env.sleep(4 * ASK_PAUSE).await;
+            self.env.sleep(4 * REQUEST_PAUSE).await;
         }
     }
 }

@@ -162,10 +162,10 @@ impl Puller {
     }
 
     /// Publishes the `response` to a pull of what follows the index `asked`.
-    async fn take(&self, asked: ImageIndex, response: PullResponse) -> io::Result<()> {
+    async fn take(&self, requested: ImageIndex, response: PullResponse) -> io::Result<()> {
         let published = &self.sender.published;
         let mut image = published.image();
-        if image.index != asked {
+        if image.index != requested {
             // This node has become a member meanwhile, and Raft was quicker.
             return Ok(());
         }
@@ -227,14 +227,15 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_that_raft_has_overtaken_is_no_failure() {
-        let asked = ImageIndex::default();
+        let requested = ImageIndex::default();
         let applied = ImageIndex { controller_epoch: 1, next_offset: 5 };
         let response = || {
-            let payload = PullPayload::Rounds(vec![Proposal { stamp: asked, wall_ms: 0, records: vec![] }.encode()]);
+            let payload =
+                PullPayload::Rounds(vec![Proposal { stamp: requested, wall_ms: 0, records: vec![] }.encode()]);
             PullResponse { leader: None, voters: BTreeMap::new(), next_entry: 2, payload }
         };
         let puller = puller_at(applied);
-        puller.take(asked, response()).await.unwrap();
+        puller.take(requested, response()).await.unwrap();
         assert_eq!(puller.sender.published.image().index, applied);
         let refused = puller.take(applied, response()).await.unwrap_err();
         assert_eq!(refused.to_string(), "the fetched metadata does not start where the previous batch ended");

@@ -15,7 +15,7 @@ use ottla_image::history::History;
 use ottla_peer::Address;
 
 const PAUSE: Duration = Duration::from_millis(500);
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs for ever.
@@ -48,6 +48,6 @@ async fn next_change(quorum: &RaftNode, id: VoterId, address: &Address) -> Optio
     }
     // A voter from before the recovery does not get this far.
     let peer = quorum.sender.peer(address.clone());
-    let answer = quorum.sender.call(&peer, Some(id), &PeerRequest::Provenance, ASK_TIMEOUT).await;
+    let answer = quorum.sender.call(&peer, Some(id), &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
     matches!(answer, Ok(PeerResponse::Provenance { .. })).then(|| VoterChange::Add(Member::default()))
 }

@@ -36,7 +36,7 @@ const SURVEY_PAUSE: Duration = Duration::from_secs(5);
 
 /// A partition in a fetch.
 #[derive(Clone, Copy)]
-pub struct AskedPartition<'a> {
+pub struct RequestedPartition<'a> {
     pub item: &'a CopyItem,
     pub at: FetchPosition,
     /// Among the partitions of its fetcher.
@@ -51,10 +51,10 @@ pub struct AnswerRound<'a> {
     producers: ProducerIdSpace,
     later_starts: Vec<(&'a CopyItem, Offset)>,
     raises: Vec<(&'a CopyItem, LeaderEpoch)>,
-    out_of_range: Vec<&'a AskedPartition<'a>>,
+    out_of_range: Vec<&'a RequestedPartition<'a>>,
     /// With the start of the source's log, and with where the logs part.
-    overtaken: Vec<(&'a AskedPartition<'a>, Offset)>,
-    diverged: Vec<(&'a AskedPartition<'a>, Divergence)>,
+    overtaken: Vec<(&'a RequestedPartition<'a>, Offset)>,
+    diverged: Vec<(&'a RequestedPartition<'a>, Divergence)>,
     failures: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<MirrorFailure>>>,
 }
 
@@ -74,53 +74,54 @@ impl<'a> AnswerRound<'a> {
     }
 
     /// Finds out whether the source still has the logs of those partitions whose copying was interrupted.
-    pub async fn verify(&mut self, served: Vec<&'a AskedPartition<'a>>) {
+    pub async fn verify(&mut self, served: Vec<&'a RequestedPartition<'a>>) {
         let link = &self.shared.link;
         let now = self.shared.link.env().now();
         let mut doubted = BTreeMap::new();
-        for asked in served.into_iter().filter(|it| !it.item.progress.lock().is_verified(it.item.source_epoch, now)) {
-            let AskedPartition { item, at, .. } = asked;
-            let mut progress = asked.item.progress.lock();
+        for requested in served.into_iter().filter(|it| !it.item.progress.lock().is_verified(it.item.source_epoch, now))
+        {
+            let RequestedPartition { item, at, .. } = requested;
+            let mut progress = requested.item.progress.lock();
             // A tiered log that has just started empty has yet to raise its start in the tier.
             let start = missing_offsets(&item.partition).map_or(at.log_start, |missing| missing.end);
             progress.verified_in = (at.from <= start).then_some(item.source_epoch);
             // Only committed batches can be read.
             let is_readable = item.partition.mirror_position().is_some_and(|now| now.high_watermark >= at.from);
             match progress.verified_in {
-                None if is_readable => drop(doubted.insert(item.name(), asked)),
+                None if is_readable => drop(doubted.insert(item.name(), requested)),
                 None => progress.not_before = Some(now + COMMIT_PAUSE),
                 Some(_) => {}
             }
         }
-        let ends = doubted.iter().map(|(name, asked)| (name.clone(), asked.at.from)).collect();
+        let ends = doubted.iter().map(|(name, requested)| (name.clone(), requested.at.from)).collect();
         for (name, verdict) in Box::pin(check_last_batches(link, &self.shared.local, ends)).await {
-            let asked = doubted[&name];
+            let requested = doubted[&name];
             match verdict {
-                Ok(true) => asked.item.progress.lock().verified_in = Some(asked.item.source_epoch),
-                Ok(false) => drop(self.fail(asked, MirrorCure::CopyAnew, another_log(asked.at.from - 1))),
-                Err(why) => self.shared.retry(asked.item, why),
+                Ok(true) => requested.item.progress.lock().verified_in = Some(requested.item.source_epoch),
+                Ok(false) => drop(self.fail(requested, MirrorCure::CopyAnew, another_log(requested.at.from - 1))),
+                Err(why) => self.shared.retry(requested.item, why),
             }
         }
     }
 
     /// True if the log has grown.
-    pub async fn take(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> bool {
+    pub async fn take(&mut self, requested: &'a RequestedPartition<'a>, answer: PartitionData) -> bool {
         let parting = &answer.diverging_epoch;
-        let is_verified = asked.item.progress.lock().verified_in.is_some();
-        if asked.at.from == 0 && !asked.item.progress.lock().has_begun() {
-            asked.item.progress.lock().is_first_copy = true;
+        let is_verified = requested.item.progress.lock().verified_in.is_some();
+        if requested.at.from == 0 && !requested.item.progress.lock().has_begun() {
+            requested.item.progress.lock().is_first_copy = true;
         }
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None if parting.epoch >= 0 && parting.end_offset >= 0 => {
-                self.diverged.push((asked, Divergence { epoch: parting.epoch, end_offset: parting.end_offset }));
+                self.diverged.push((requested, Divergence { epoch: parting.epoch, end_offset: parting.end_offset }));
             }
             ErrorCode::None if !is_verified => {}
-            ErrorCode::None => match self.append(asked, answer).await {
+            ErrorCode::None => match self.append(requested, answer).await {
                 Ok(has_grown) => return has_grown,
-                Err(why) => self.shared.retry(asked.item, why),
+                Err(why) => self.shared.retry(requested.item, why),
             },
-            ErrorCode::OffsetOutOfRange => self.out_of_range.push(asked),
-            code => self.shared.retry(asked.item, format!("the source returned {}", code.name())),
+            ErrorCode::OffsetOutOfRange => self.out_of_range.push(requested),
+            code => self.shared.retry(requested.item, format!("the source returned {}", code.name())),
         }
         false
     }
@@ -130,8 +131,10 @@ impl<'a> AnswerRound<'a> {
         self.ignore_deposed_leader().await;
         let overtaken = std::mem::take(&mut self.overtaken);
         let diverged = std::mem::take(&mut self.diverged);
-        let starts: Vec<_> = overtaken.into_iter().filter(|(asked, start)| self.may_skip(asked, *start)).collect();
-        let cuts: Vec<_> = diverged.into_iter().filter(|(asked, parting)| self.may_truncate(asked, *parting)).collect();
+        let starts: Vec<_> =
+            overtaken.into_iter().filter(|(requested, start)| self.may_skip(requested, *start)).collect();
+        let cuts: Vec<_> =
+            diverged.into_iter().filter(|(requested, parting)| self.may_truncate(requested, *parting)).collect();
         // A log that is still being written refuses, and gets the same answer again.
         join_all(starts.iter().map(|(it, start)| it.item.partition.restart_at(&it.at, *start))).await;
         join_all(cuts.iter().map(|(it, parting)| it.item.partition.truncate_to_divergence(&it.at, *parting))).await;
@@ -149,9 +152,9 @@ impl<'a> AnswerRound<'a> {
         }
     }
 
-    async fn append(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> Result<bool, String> {
+    async fn append(&mut self, requested: &'a RequestedPartition<'a>, answer: PartitionData) -> Result<bool, String> {
         let link = &self.shared.link;
-        let AskedPartition { item, at, .. } = asked;
+        let RequestedPartition { item, at, .. } = requested;
         let sent = answer.records.unwrap_or_default();
         let now_ms = link.env().wall_ms();
         if !sent.is_empty() && item.is_halted(&link.parts.metadata.image()) {
@@ -161,16 +164,16 @@ impl<'a> AnswerRound<'a> {
             Ok(batches) => batches,
             Err(why) => match old_formats::upgrade(sound_entries(&sent), at.last_epoch) {
                 Ok(batches) if !batches.is_empty() => batches,
-                _ => return Err(self.damaged(asked, &why.to_string())),
+                _ => return Err(self.damaged(requested, &why.to_string())),
             },
         };
-        if let Some(offset) = hidden(asked, (&batches, answer.high_watermark), now_ms) {
+        if let Some(offset) = hidden(requested, (&batches, answer.high_watermark), now_ms) {
             let why = format!(
                 "Tombstones and transaction markers may be missing from the copy. The mirror lagged for longer than \
                  delete.retention.ms, and compaction at the source removed offset {offset} before it was copied. Use \
                  --recover to copy the topic from scratch."
             );
-            return Err(self.fail(asked, MirrorCure::CopyAnew, why));
+            return Err(self.fail(requested, MirrorCure::CopyAnew, why));
         }
         self.avoid_producers(&batches).await?;
         let appended = item.partition.append_mirrored(at, batches.clone()).or_else(|refused| match refused {
@@ -185,7 +188,7 @@ impl<'a> AnswerRound<'a> {
         let end = match appended {
             Ok(end) => end,
             Err(FollowerError::Outdated) => return Ok(false),
-            Err(FollowerError::Invalid(why)) => return Err(self.damaged(asked, &why)),
+            Err(FollowerError::Invalid(why)) => return Err(self.damaged(requested, &why)),
             Err(FollowerError::Storage(code)) => {
                 return Err(format!("writing to this broker's disk failed with {}", code.name()));
             }
@@ -225,18 +228,19 @@ impl<'a> AnswerRound<'a> {
         if self.out_of_range.is_empty() {
             return;
         }
-        let name = |asked: &AskedPartition<'_>| asked.item.name();
-        let times = |time| self.out_of_range.iter().map(|asked| (name(asked), time)).collect::<BTreeMap<_, _>>();
+        let name = |requested: &RequestedPartition<'_>| requested.item.name();
+        let times =
+            |time| self.out_of_range.iter().map(|requested| (name(requested), time)).collect::<BTreeMap<_, _>>();
         let mut starts = self.client.offsets_at(&times(EARLIEST), Visible::Everything).await;
         let mut ends = self.client.offsets_at(&times(LATEST), Visible::Everything).await;
-        for asked in std::mem::take(&mut self.out_of_range) {
-            let AskedPartition { item, at, .. } = asked;
-            match (starts.remove(&name(asked)), ends.remove(&name(asked))) {
-                (Some(Ok(start)), _) if start > at.from => self.overtaken.push((asked, start)),
+        for requested in std::mem::take(&mut self.out_of_range) {
+            let RequestedPartition { item, at, .. } = requested;
+            match (starts.remove(&name(requested)), ends.remove(&name(requested))) {
+                (Some(Ok(start)), _) if start > at.from => self.overtaken.push((requested, start)),
                 (Some(Ok(_)), Some(Ok(end))) if end < at.from => {
-                    self.diverged.push((asked, Divergence { epoch: at.last_epoch, end_offset: end }));
+                    self.diverged.push((requested, Divergence { epoch: at.last_epoch, end_offset: end }));
                 }
-                (Some(Ok(_)), Some(Ok(_))) if asked.names_last_epoch => {
+                (Some(Ok(_)), Some(Ok(_))) if requested.names_last_epoch => {
                     item.progress.lock().is_without_epochs = Some(item.source_epoch);
                 }
                 (Some(Err(why)), _) | (_, Some(Err(why))) => self.shared.retry(item, why.into()),
@@ -247,49 +251,52 @@ impl<'a> AnswerRound<'a> {
 
     /// A deposed leader that is unaware of its successor lacks the successor's records, which are not lost.
     async fn ignore_deposed_leader(&mut self) {
-        let doubted: Vec<_> = self.diverged.extract_if(.., |(asked, _)| asked.item.source_epoch >= 0).collect();
+        let doubted: Vec<_> = self.diverged.extract_if(.., |(requested, _)| requested.item.source_epoch >= 0).collect();
         if doubted.is_empty() {
             return;
         }
         let link = &self.shared.link;
-        let topics = Vec::from_iter(BTreeSet::from_iter(doubted.iter().map(|(asked, _)| &**asked.item.topic())));
+        let topics =
+            Vec::from_iter(BTreeSet::from_iter(doubted.iter().map(|(requested, _)| &**requested.item.topic())));
         let view = match SourceView::of(link, self.client, Some(&topics)).await {
             Ok(view) => view,
-            Err(why) => return doubted.iter().for_each(|(asked, _)| self.shared.retry(asked.item, why.clone())),
+            Err(why) => {
+                return doubted.iter().for_each(|(requested, _)| self.shared.retry(requested.item, why.clone()));
+            }
         };
         let survey = SourceSurvey::take(link, &view, Some(&topics)).await;
-        for (asked, parting) in doubted {
-            let item = asked.item;
+        for (requested, parting) in doubted {
+            let item = requested.item;
             if let Err(why) = survey.check_epoch(link, &item.name(), item.source_epoch) {
                 self.shared.retry(item, why);
             } else if let Err(why) = survey.check_replicas(&view, item.topic()) {
                 self.shared.retry(item, why);
                 item.progress.lock().not_before = Some(link.env().now() + SURVEY_PAUSE);
             } else {
-                self.diverged.push((asked, parting));
+                self.diverged.push((requested, parting));
             }
         }
     }
 
     /// True if the log may begin anew at `start`; else the partition fails.
-    fn may_skip(&mut self, asked: &AskedPartition<'_>, start: Offset) -> bool {
-        let from = asked.at.from;
-        let is_beginning = from == 0 && !asked.item.progress.lock().has_begun();
-        if is_beginning || is_accepted(asked) || sabotage::on(sabotage::MirrorSkipsSilently) {
+    fn may_skip(&mut self, requested: &RequestedPartition<'_>, start: Offset) -> bool {
+        let from = requested.at.from;
+        let is_beginning = from == 0 && !requested.item.progress.lock().has_begun();
+        if is_beginning || is_accepted(requested) || sabotage::on(sabotage::MirrorSkipsSilently) {
             return true;
         }
-        if asked.item.progress.lock().is_first_copy {
+        if requested.item.progress.lock().is_first_copy {
             // The copy follows the source's log start, so it would have deleted these records too.
             let mirror = &self.shared.link.name;
-            let partition = &asked.item.partition;
+            let partition = &requested.item.partition;
             tracing::warn!(mirror, ?partition, from, start, "the source deleted records during the initial copy");
-            asked.item.progress.lock().skipped += start - from;
+            requested.item.progress.lock().skipped += start - from;
             return true;
         }
         // Streams deletes from these what it has processed, moments later, and sets no other limit.
-        if asked.item.topic().ends_with("-repartition") && asked.item.partition.settings().retention_ms < 0 {
+        if requested.item.topic().ends_with("-repartition") && requested.item.partition.settings().retention_ms < 0 {
             let mirror = &self.shared.link.name;
-            let partition = &asked.item.partition;
+            let partition = &requested.item.partition;
             tracing::info!(mirror, ?partition, from, start, "Kafka Streams purged records before they were copied");
             return true;
         }
@@ -298,17 +305,17 @@ impl<'a> AnswerRound<'a> {
              {start}. Doing so deletes this cluster's records before that offset.",
             start - 1
         );
-        self.fail(asked, MirrorCure::AcceptLoss, why);
+        self.fail(requested, MirrorCure::AcceptLoss, why);
         false
     }
 
     /// True if the log may drop what the source has lost; else the partition fails.
-    fn may_truncate(&mut self, asked: &AskedPartition<'_>, parting: Divergence) -> bool {
-        let AskedPartition { item, at, .. } = asked;
+    fn may_truncate(&mut self, requested: &RequestedPartition<'_>, parting: Divergence) -> bool {
+        let RequestedPartition { item, at, .. } = requested;
         let is_allowed = self.shared.link.settings.follows_unclean_elections
             || item.partition.settings().mirror_unclean_leader_election_enable;
         let is_tiered = item.partition.tier_figures().is_some();
-        if (!is_tiered && (is_allowed || is_accepted(asked))) || at.last_epoch < 0 {
+        if (!is_tiered && (is_allowed || is_accepted(requested))) || at.last_epoch < 0 {
             return true;
         }
         let own_end = item.partition.offset_for_epoch(parting.epoch, -1).map_or(-1, |(_, end)| end);
@@ -330,24 +337,29 @@ impl<'a> AnswerRound<'a> {
              will {effect}.",
             at.from - 1
         );
-        self.fail(asked, cure, why);
+        self.fail(requested, cure, why);
         false
     }
 
     /// Counts an answer that begins with a batch which cannot be stored, and returns what to say of it.
-    fn damaged(&mut self, asked: &AskedPartition<'_>, why: &str) -> String {
-        let why = format!("Cannot store the source's batch at offset {}: {why}", asked.at.from);
-        let mut progress = asked.item.progress.lock();
+    fn damaged(&mut self, requested: &RequestedPartition<'_>, why: &str) -> String {
+        let why = format!("Cannot store the source's batch at offset {}: {why}", requested.at.from);
+        let mut progress = requested.item.progress.lock();
         progress.damaged += 1;
         if progress.damaged < DAMAGED_ANSWERS {
             return why;
         }
         drop(progress);
         let cure = "Use --recover to retry, for example after the source elects a leader with an intact copy.";
-        self.fail(asked, MirrorCure::Retry, format!("{why}. {cure}"))
+        self.fail(requested, MirrorCure::Retry, format!("{why}. {cure}"))
     }
 
-    fn fail(&mut self, AskedPartition { item, at, .. }: &AskedPartition<'_>, cure: MirrorCure, why: String) -> String {
+    fn fail(
+        &mut self,
+        RequestedPartition { item, at, .. }: &RequestedPartition<'_>,
+        cure: MirrorCure,
+        why: String,
+    ) -> String {
         if item.progress.lock().error.as_ref() != Some(&why) {
             tracing::error!(mirror = self.shared.link.name, partition = ?item.partition, "mirroring failed: {why}");
         }
@@ -378,13 +390,13 @@ fn epoch_behind(image: &ClusterImage) -> String {
     )
 }
 
-fn is_accepted(AskedPartition { item, at, .. }: &AskedPartition<'_>) -> bool {
+fn is_accepted(RequestedPartition { item, at, .. }: &RequestedPartition<'_>) -> bool {
     item.note.accepted.get(&item.partition.index()) == Some(&at.from)
 }
 
 /// See `PartitionCopy::hidden`.
 fn hidden(
-    AskedPartition { item, at, .. }: &AskedPartition<'_>,
+    RequestedPartition { item, at, .. }: &RequestedPartition<'_>,
     (batches, end): (&Bytes, Offset),
     now_ms: i64,
 ) -> Option<Offset> {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::answers::{AnswerRound, AskedPartition};
+use super::answers::{AnswerRound, RequestedPartition};
 use super::item::{CopyItem, CopyShared};
 use crate::source::SourceView;
 use ottla_base::error::ErrorCode;
@@ -53,12 +53,12 @@ pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: w
     let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, all_due: None, answered: None };
     loop {
         let items = assigned.borrow_and_update().clone();
-        let (asked, choice) = fetcher.choose(&items).await;
-        if asked.is_empty() {
+        let (requested, choice) = fetcher.choose(&items).await;
+        if requested.is_empty() {
             env.timeout(PAUSE, assigned.changed()).await;
-        } else if let Err(why) = fetcher.fetch(&asked, choice).await {
+        } else if let Err(why) = fetcher.fetch(&requested, choice).await {
             fetcher.answered = None;
-            asked.iter().for_each(|asked| shared.retry(asked.item, why.clone()));
+            requested.iter().for_each(|requested| shared.retry(requested.item, why.clone()));
         }
     }
 }
@@ -82,7 +82,7 @@ struct SourceFetcher<'a> {
 
 impl SourceFetcher<'_> {
     /// The partitions of the next fetch.
-    async fn choose<'i>(&mut self, items: &'i [CopyItem]) -> (Vec<AskedPartition<'i>>, FetchChoice) {
+    async fn choose<'i>(&mut self, items: &'i [CopyItem]) -> (Vec<RequestedPartition<'i>>, FetchChoice) {
         let began = self.shared.link.env().now();
         if self.all_due > Some(began) {
             let behind = self.ready(items, FetchChoice::Behind).await;
@@ -95,13 +95,13 @@ impl SourceFetcher<'_> {
     }
 
     /// The chosen partitions that can be fetched now, beginning with the one whose turn it is.
-    async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchChoice) -> Vec<AskedPartition<'i>> {
+    async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchChoice) -> Vec<RequestedPartition<'i>> {
         let link = &self.shared.link;
         let began = self.shared.link.env().now();
         let log_dirs = link.parts.partitions.log_dirs();
         let full_paths = log_dirs.full();
         let full: Vec<_> = log_dirs.paths().filter(|(_, path)| full_paths.contains(path)).map(|(id, _)| id).collect();
-        let mut asked = Vec::new();
+        let mut requested = Vec::new();
         for (place, item) in items.iter().enumerate().cycle().skip(self.turn % items.len().max(1)).take(items.len()) {
             if !full.is_empty() && item.partition.directory().is_some_and(|id| full.contains(&id)) {
                 item.progress.lock().error = Some("a disk on this broker is full".into());
@@ -122,38 +122,39 @@ impl SourceFetcher<'_> {
                     continue;
                 }
             }
-            asked.push(AskedPartition { item, at, place, names_last_epoch: false });
-            if choice == FetchChoice::Behind && asked.len() == BEHIND_PARTITIONS_MAX {
+            requested.push(RequestedPartition { item, at, place, names_last_epoch: false });
+            if choice == FetchChoice::Behind && requested.len() == BEHIND_PARTITIONS_MAX {
                 break;
             }
         }
-        asked
+        requested
     }
 
-    async fn fetch(&mut self, asked: &[AskedPartition<'_>], choice: FetchChoice) -> Result<(), String> {
+    async fn fetch(&mut self, requested: &[RequestedPartition<'_>], choice: FetchChoice) -> Result<(), String> {
         let link = &self.shared.link;
         let began = self.shared.link.env().now();
         let served = self.client.versions(Destination::Any).await?;
         let newest = served.get(&(ApiKey::Fetch as i16)).map_or(0, |versions| *versions.end());
-        let have_ids = asked.iter().all(|asked| asked.item.note.source_id != 0);
+        let have_ids = requested.iter().all(|requested| requested.item.note.source_id != 0);
         let version = newest.clamp(OLDEST, if have_ids { WITH_TOPIC_IDS } else { WITH_LAST_EPOCH });
-        let asked: Vec<_> = asked.iter().map(|asked| with_last_epoch(*asked, version)).collect();
-        let response = self.client.send(Destination::Any, version..=version, &self.request(&asked, version)).await?;
+        let requested: Vec<_> = requested.iter().map(|requested| with_last_epoch(*requested, version)).collect();
+        let response =
+            self.client.send(Destination::Any, version..=version, &self.request(&requested, version)).await?;
         Refusal::check(response.error_code, "Fetch").map_err(|refused| refused.to_string())?;
         let follows_break = self.answered.is_none_or(|at| began > at + NAME_LIFETIME);
         if version < WITH_TOPIC_IDS && follows_break {
-            self.check_names(&asked).await?;
+            self.check_names(&requested).await?;
         }
         let throttled =
             Duration::from_millis(response.throttle_time_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs().into());
         let mut next_at = link.env().now() + throttled;
         let is_sound = response.responses.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0);
-        let bytes = self.apply(&asked, response, version).await;
+        let bytes = self.apply(&requested, response, version).await;
         // After a break, the names of the topics that this fetch left out have yet to be checked.
         self.answered = (is_sound && (choice == FetchChoice::All || !follows_break)).then(|| link.env().now());
         self.shared.pay(bytes, began).await;
         if bytes == 0 {
-            next_at = next_at.max(began + idle_interval(asked.len()));
+            next_at = next_at.max(began + idle_interval(requested.len()));
         }
         if link.env().now() < next_at {
             link.env().sleep_until(next_at).await;
@@ -161,18 +162,18 @@ impl SourceFetcher<'_> {
         Ok(())
     }
 
-    fn request(&self, asked: &[AskedPartition<'_>], version: i16) -> FetchRequest {
+    fn request(&self, requested: &[RequestedPartition<'_>], version: i16) -> FetchRequest {
         let settings = &self.shared.link.settings;
-        let partition = |asked: &AskedPartition<'_>| {
+        let partition = |requested: &RequestedPartition<'_>| {
             FetchPartition::default()
-                .with_partition(asked.item.partition.index())
-                .with_current_leader_epoch(if version >= WITH_LEADER_EPOCH { asked.item.source_epoch } else { -1 })
-                .with_fetch_offset(asked.at.from)
+                .with_partition(requested.item.partition.index())
+                .with_current_leader_epoch(if version >= WITH_LEADER_EPOCH { requested.item.source_epoch } else { -1 })
+                .with_fetch_offset(requested.at.from)
                 .with_log_start_offset(STORED_BATCHES)
-                .with_last_fetched_epoch(if asked.names_last_epoch { asked.at.last_epoch } else { -1 })
+                .with_last_fetched_epoch(if requested.names_last_epoch { requested.at.last_epoch } else { -1 })
                 .with_partition_max_bytes(settings.partition_bytes_max)
         };
-        let topics = asked.chunk_by(|one, next| Arc::ptr_eq(&one.item.note, &next.item.note)).map(|of_topic| {
+        let topics = requested.chunk_by(|one, next| Arc::ptr_eq(&one.item.note, &next.item.note)).map(|of_topic| {
             let item = of_topic[0].item;
             let topic = FetchTopic::default();
             let topic = match version >= WITH_TOPIC_IDS {
@@ -192,8 +193,9 @@ impl SourceFetcher<'_> {
     }
 
     /// Fails if this is another cluster, or a topic was deleted and created again.
-    async fn check_names(&self, asked: &[AskedPartition<'_>]) -> Result<(), String> {
-        let notes: BTreeMap<&str, _> = asked.iter().map(|asked| (&**asked.item.topic(), &asked.item.note)).collect();
+    async fn check_names(&self, requested: &[RequestedPartition<'_>]) -> Result<(), String> {
+        let notes: BTreeMap<&str, _> =
+            requested.iter().map(|requested| (&**requested.item.topic(), &requested.item.note)).collect();
         let names: Vec<&str> = notes.keys().copied().collect();
         let view = SourceView::of(&self.shared.link, &self.client, Some(&names)).await?;
         let is_other = |name: &str| matches!(view.original(name, notes[name]), Err(ErrorCode::InconsistentTopicId));
@@ -204,11 +206,12 @@ impl SourceFetcher<'_> {
     }
 
     /// Returns the bytes of records in the response.
-    async fn apply(&mut self, asked: &[AskedPartition<'_>], response: FetchResponse, version: i16) -> usize {
+    async fn apply(&mut self, requested: &[RequestedPartition<'_>], response: FetchResponse, version: i16) -> usize {
         let by_id = version >= WITH_TOPIC_IDS;
         let key =
             |item: &'_ CopyItem| if by_id { (item.note.source_id, None) } else { (0, Some(item.topic().clone())) };
-        let mut open: BTreeMap<_, _> = asked.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
+        let mut open: BTreeMap<_, _> =
+            requested.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
         let mut round = AnswerRound::new(self.shared, &self.client);
         let mut bytes = 0;
         let mut passed_over = None;
@@ -220,13 +223,13 @@ impl SourceFetcher<'_> {
             answers.extend(topic.partitions.into_iter().filter_map(with_asked));
         }
         let served = answers.iter().filter(|(_, it)| it.error_code == 0 && it.diverging_epoch.epoch < 0);
-        round.verify(Vec::from_iter(served.map(|(asked, _)| *asked))).await;
-        for (asked, answer) in answers {
+        round.verify(Vec::from_iter(served.map(|(requested, _)| *requested))).await;
+        for (requested, answer) in answers {
             bytes += answer.records.as_ref().map_or(0, |records| records.len());
-            if round.take(asked, answer).await {
-                self.turn = asked.place + 1;
-            } else if passed_over.is_none() && asked.item.progress.lock().is_behind(asked.at.from) {
-                passed_over = Some(asked.place);
+            if round.take(requested, answer).await {
+                self.turn = requested.place + 1;
+            } else if passed_over.is_none() && requested.item.progress.lock().is_behind(requested.at.from) {
+                passed_over = Some(requested.place);
             }
         }
         // Only the first partition of a response gets a batch that is larger than the limits.
@@ -240,8 +243,8 @@ fn idle_interval(partitions: usize) -> Duration {
     IDLE_INTERVAL_PER_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX)).min(IDLE_INTERVAL_MAX)
 }
 
-fn with_last_epoch(asked: AskedPartition<'_>, version: i16) -> AskedPartition<'_> {
-    let is_known = asked.item.progress.lock().is_without_epochs != Some(asked.item.source_epoch);
-    let is_named = version >= WITH_LAST_EPOCH && asked.at.last_epoch >= 0 && is_known;
-    AskedPartition { names_last_epoch: is_named && !sabotage::on(sabotage::SourceDivergenceIgnored), ..asked }
+fn with_last_epoch(requested: RequestedPartition<'_>, version: i16) -> RequestedPartition<'_> {
+    let is_known = requested.item.progress.lock().is_without_epochs != Some(requested.item.source_epoch);
+    let is_named = version >= WITH_LAST_EPOCH && requested.at.last_epoch >= 0 && is_known;
+    RequestedPartition { names_last_epoch: is_named && !sabotage::on(sabotage::SourceDivergenceIgnored), ..requested }
 }

@@ -44,7 +44,7 @@ pub async fn run(link: Arc<MirrorLink>) {
     let Some(local) = link.local_client() else { return };
     let mut copier =
         MirrorCopier { shared: CopyShared::new(link, local), view: Err(String::new()), fetchers: BTreeMap::new() };
-    let mut ask_at = env.now();
+    let mut send_at = env.now();
     let shared = copier.shared.clone();
     let mut isolation = IsolationCheck::default();
     loop {
@@ -54,14 +54,14 @@ pub async fn run(link: Arc<MirrorLink>) {
         let items = copier.items(&image);
         let is_unknown =
             |item: &CopyItem| copier.view.as_ref().is_ok_and(|it| !it.topics.contains_key(&**item.topic()));
-        if !items.is_empty() && (env.now() >= ask_at || items.iter().any(is_unknown)) {
+        if !items.is_empty() && (env.now() >= send_at || items.iter().any(is_unknown)) {
             // What is paused must not be fetched on while the source is slow.
             copier.assign(items.clone());
             let mut names: Vec<&str> = items.iter().map(|item| &**item.topic()).collect();
             names.dedup();
             copier.view = SourceView::of(&shared.link, &shared.link.source, Some(&names)).await;
             let pause = if copier.view.is_ok() { shared.link.refresh_interval() } else { shared.link.settings.backoff };
-            ask_at = env.now() + pause;
+            send_at = env.now() + pause;
         }
         let is_idle = items.is_empty();
         let is_stopping = items.iter().any(|item| item.note.is_stopping());
@@ -72,20 +72,20 @@ pub async fn run(link: Arc<MirrorLink>) {
             tracing::debug!(mirror = shared.link.name, why, "cannot bump the leader epochs of mirrored partitions");
         }
         if !are_all_led {
-            ask_at = ask_at.min(env.now() + shared.link.settings.backoff);
+            send_at = send_at.min(env.now() + shared.link.settings.backoff);
         }
         if is_stopping
             && let Ok(view) = &copier.view
             && isolation.run(&shared.link, view).await
         {
-            ask_at = env.now();
+            send_at = env.now();
         }
         env.sleep(LOOK_PAUSE).await;
         tokio::select! {
             biased;
-            () = shared.is_stale.notified() => ask_at = env.now(),
+            () = shared.is_stale.notified() => send_at = env.now(),
             changed = images.changed() => if changed.is_err() { return },
-            () = env.sleep_until(ask_at), if !is_idle => {}
+            () = env.sleep_until(send_at), if !is_idle => {}
             () = env.sleep(LOOK_PAUSE), if is_truncating => {}
         }
     }

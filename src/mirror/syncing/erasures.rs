@@ -62,12 +62,12 @@ pub async fn exchange(
     let shared = survey(link, &topics, epochs).await?;
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
-    let mut asked = with_hashes(0, topics);
+    let mut requested = with_hashes(0, topics);
     let mut unshared = made(link, UNSHARED);
     let image = link.parts.metadata.image();
     let latest = image.orders.latest();
     loop {
-        let JobPage { orders: jobs, next, .. } = page(local, &asked).await?;
+        let JobPage { orders: jobs, next, .. } = page(local, &requested).await?;
         for job in jobs.iter().filter(|job| job.id <= latest) {
             let Some(new) = local_job(link, job, |note| note.id)?.filter(|it| !shared.contains(&it.salt)) else {
                 continue;
@@ -85,8 +85,8 @@ pub async fn exchange(
                 unshared.insert(format!("{UNSHARED}{}", job.topic));
             }
         }
-        let Some(next) = next.filter(|next| (asked.after + 1..latest).contains(next)) else { break };
-        asked.after = next;
+        let Some(next) = next.filter(|next| (requested.after + 1..latest).contains(next)) else { break };
+        requested.after = next;
     }
     note(link, UNSHARED, unshared.into_iter()).await
 }
@@ -142,13 +142,13 @@ async fn repeat(
     (last, topics): (u32, Vec<String>),
     is_noted: bool,
 ) -> Result<(), String> {
-    let mut asked = with_hashes(last, topics);
+    let mut requested = with_hashes(last, topics);
     let mut known = None;
     loop {
-        let JobPage { orders: jobs, next, .. } = page(&link.source, &asked).await?;
+        let JobPage { orders: jobs, next, .. } = page(&link.source, &requested).await?;
         // After a failover, the source also has the jobs that it has copied from here.
         if known.is_none() && !jobs.is_empty() && (last == 0 || jobs.len() > FEW as usize) {
-            known = Some(salts(local, &asked.topics).await?);
+            known = Some(salts(local, &requested.topics).await?);
         }
         for job in &jobs {
             let new = local_job(link, job, |note| note.source_id)?;
@@ -157,7 +157,7 @@ async fn repeat(
                 given.await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
             }
         }
-        let Some(seen) = next.or(jobs.last().map(|it| it.id)).filter(|seen| *seen > asked.after) else {
+        let Some(seen) = next.or(jobs.last().map(|it| it.id)).filter(|seen| *seen > requested.after) else {
             return Ok(());
         };
         if is_noted {
@@ -166,7 +166,7 @@ async fn repeat(
         if next.is_none() {
             return Ok(());
         }
-        asked.after = seen;
+        requested.after = seen;
     }
 }
 
@@ -217,12 +217,12 @@ async fn for_each_job(
     topics: &[String],
     mut visit: impl FnMut(&JobDetails),
 ) -> Result<(), ClientError> {
-    let mut asked = with_hashes(0, topics.to_vec());
+    let mut requested = with_hashes(0, topics.to_vec());
     loop {
-        let JobPage { orders: jobs, next, .. } = page(client, &asked).await?;
+        let JobPage { orders: jobs, next, .. } = page(client, &requested).await?;
         jobs.iter().for_each(&mut visit);
-        let Some(next) = next.filter(|next| *next > asked.after) else { return Ok(()) };
-        asked.after = next;
+        let Some(next) = next.filter(|next| *next > requested.after) else { return Ok(()) };
+        requested.after = next;
     }
 }
 
@@ -231,8 +231,8 @@ fn with_hashes(after: u32, topics: Vec<String>) -> JobPageRequest {
 }
 
 /// Kafka has no jobs, and Ottla 0.1 has no pages.
-async fn page(client: &KafkaClient, asked: &JobPageRequest) -> Result<JobPage, ClientError> {
-    match client.ask(Destination::Any, asked).await {
+async fn page(client: &KafkaClient, requested: &JobPageRequest) -> Result<JobPage, ClientError> {
+    match client.ask(Destination::Any, requested).await {
         Err(why) if why.lacks_facts() => {}
         page => return page,
     }
@@ -240,6 +240,6 @@ async fn page(client: &KafkaClient, asked: &JobPageRequest) -> Result<JobPage, C
         Err(why) if why.lacks_facts() => Vec::new(),
         list => list?.orders,
     };
-    jobs.retain(|job| job.id > asked.after);
+    jobs.retain(|job| job.id > requested.after);
     Ok(JobPage { orders: jobs, ..JobPage::default() })
 }

@@ -143,8 +143,8 @@ async fn note_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bo
 }
 
 async fn takeover(link: &MirrorLink) -> Result<Takeover, String> {
-    let asked = TakeoverRequest { cluster_id: link.parts.metadata.image().cluster_id.to_string() };
-    Ok(link.source.ask(Destination::Any, &asked).await?)
+    let requested = TakeoverRequest { cluster_id: link.parts.metadata.image().cluster_id.to_string() };
+    Ok(link.source.ask(Destination::Any, &requested).await?)
 }
 
 fn cuts<'a>(topics: impl Iterator<Item = &'a (&'a Topic, Failback)>) -> BTreeMap<PartitionName, Offset> {

@@ -253,8 +253,8 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
 /// The topics that the source has copied from here, by their ID here, with the epoch in which it took them over. While
 /// it still copies one, its new records are this cluster's own. `None` if the source does not respond.
 async fn reversed_topics(link: &MirrorLink, image: &ClusterImage) -> Option<BTreeMap<u128, LeaderEpoch>> {
-    let asked = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
-    let Takeover { topics, following, .. } = match link.source.ask(Destination::Any, &asked).await {
+    let requested = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
+    let Takeover { topics, following, .. } = match link.source.ask(Destination::Any, &requested).await {
         Err(why) if why.lacks_facts() || !is_retriable(why.code()) => Takeover::default(),
         answer => answer.ok()?,
     };

@@ -269,7 +269,7 @@ impl Health {
         let mut copies = CopyLog::default();
         let started = services.env.now();
         loop {
-            let (view, findings) = self.ask_quorum().await;
+            let (view, findings) = self.query_quorum().await;
             let is_voter = view.as_ref().is_some_and(|view| view.has_voter(services.node));
             self.has_been_voter.fetch_or(is_voter, Ordering::Relaxed);
             if let Some(view) = &view {
@@ -295,7 +295,7 @@ impl Health {
     }
 
     /// Asks the leader; and every controller, if there is no leader or a voter is silent: their failures say why.
-    async fn ask_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
+    async fn query_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
         let silence = self.silence();
         let earlier = self.last.lock().view.as_ref().map(|view| view.state.high_watermark);
         let view = |state: QuorumState| {

@@ -115,11 +115,11 @@ impl<'a> ClusterRestore<'a> {
     pub fn question(&self) -> Option<String> {
         let cluster = &self.image.cluster_id;
         let at = timestamp_text(self.written_ms);
-        let question = format!(
+        let request = format!(
             "This restores cluster {cluster} as of {at} and takes over its bucket. If the original cluster is still \
              running, it will lose write access to the bucket. Is the original cluster permanently lost?"
         );
-        self.unstored.is_some().then_some(question)
+        self.unstored.is_some().then_some(request)
     }
 
     pub fn statement(&self) -> RestoreStatement {
@@ -211,8 +211,8 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
     let mut found = Vec::new();
     for cluster in bucket.folders().await.map_err(|error| format!("ottla.tier.url: {error}"))? {
         let packs = Packs::new(env, bucket.below(&cluster), root.clone());
-        let is_asked = choices.cluster_id.as_ref().is_none_or(|asked| *asked == cluster);
-        if is_asked && !packs.restore_points().await.map_err(|error| error.to_string())?.is_empty() {
+        let is_requested = choices.cluster_id.as_ref().is_none_or(|requested| *requested == cluster);
+        if is_requested && !packs.restore_points().await.map_err(|error| error.to_string())?.is_empty() {
             found.push((cluster, packs));
         }
     }
@@ -239,9 +239,9 @@ fn joined(
     now_ms: i64,
 ) -> Result<Option<OpenRestore>, String> {
     let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
-        return match choices.generation.filter(|asked| *asked != next) {
-            Some(asked) => Err(format!(
-                "--generation {asked}: no restore with this ID is in progress. To start a new restore, use \
+        return match choices.generation.filter(|requested| *requested != next) {
+            Some(requested) => Err(format!(
+                "--generation {requested}: no restore with this ID is in progress. To start a new restore, use \
                  --generation {next}"
             )),
             None => Ok(None),
@@ -250,7 +250,7 @@ fn joined(
     let generation = open.plan.owner.generation;
     let has_brokers = choices.brokers.is_empty() || choices.brokers == open.plan.brokers;
     let doubt = match choices.generation {
-        Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
+        Some(requested) if requested != generation => Some(format!("--generation is {requested}")),
         _ if !choices.skipped.is_subset(&open.plan.skipped) => {
             Some("--skip-topic names a topic that the restore in progress does not skip".to_owned())
         }

@@ -126,9 +126,9 @@ mod tests {
 
     type Positions = BTreeMap<TopicIdPartition, FetchPosition>;
 
-    fn ask(session: &mut FetchSessionHandler, asked: &Positions) -> (i32, i32, Vec<i32>, Vec<i32>) {
+    fn ask(session: &mut FetchSessionHandler, requested: &Positions) -> (i32, i32, Vec<i32>, Vec<i32>) {
         for (id, _) in (0..3).map(|partition| at(partition, 0)) {
-            session.set(id, asked.get(&id).copied());
+            session.set(id, requested.get(&id).copied());
         }
         let SessionReference { id, epoch, named, forgotten } = session.reference();
         let named = named.iter().map(|(id, _)| id.partition).collect();
@@ -169,8 +169,8 @@ mod tests {
     #[test]
     fn a_leader_without_a_place_for_a_session_hears_everything_each_time() {
         let mut session = FetchSessionHandler::default();
-        let asked = Positions::from([at(0, 5)]);
+        let requested = Positions::from([at(0, 5)]);
         session.answered(ErrorCode::None, 0, false);
-        assert_eq!(ask(&mut session, &asked), (0, 0, vec![0], vec![]));
+        assert_eq!(ask(&mut session, &requested), (0, 0, vec![0], vec![]));
     }
 }

@@ -18,14 +18,14 @@ use ottla_wire::frame::FrameBuffer;
 use ottla_wire::header;
 
 async fn answer(leader: Arc<Partition>, env: Env, request: FetchRequest) -> FetchResponse {
-    let asked = &request.topics[0].partitions[0];
+    let requested = &request.topics[0].partitions[0];
     let wanted = PartitionFetch {
-        offset: asked.fetch_offset,
-        bytes_max: asked.partition_max_bytes,
-        leader_epoch: asked.current_leader_epoch,
-        last_fetched_epoch: asked.last_fetched_epoch,
-        log_start: asked.log_start_offset,
-        high_watermark: asked.high_watermark,
+        offset: requested.fetch_offset,
+        bytes_max: requested.partition_max_bytes,
+        leader_epoch: requested.current_leader_epoch,
+        last_fetched_epoch: requested.last_fetched_epoch,
+        log_start: requested.log_start_offset,
+        high_watermark: requested.high_watermark,
         durable_end: None,
     };
     let follower = (BrokerId(request.replica_state.replica_id.0), request.replica_state.replica_epoch);

@@ -99,11 +99,11 @@ async fn a_record_in_the_place_of_a_truncated_one_does_not_commit_it() {
     cluster.produce(2, 3).await.unwrap();
     cluster.catch_up(&[3, 1]).await;
     assert_eq!(cluster.ends(1), (3, 3));
-    let asked = cluster.partition(1).acknowledged((1, 3), Acks::All, Duration::from_secs(60));
-    assert_eq!(asked.await, Err(ErrorCode::NotLeaderOrFollower));
+    let requested = cluster.partition(1).acknowledged((1, 3), Acks::All, Duration::from_secs(60));
+    assert_eq!(requested.await, Err(ErrorCode::NotLeaderOrFollower));
     cluster.elect(1, &[1, 2, 3], &[1, 2, 3]);
-    let asked = cluster.partition(1).acknowledged((1, 3), Acks::All, Duration::from_secs(60));
-    assert_eq!(asked.await, Err(ErrorCode::NotLeaderOrFollower), "1 leads again, but not since that epoch");
+    let requested = cluster.partition(1).acknowledged((1, 3), Acks::All, Duration::from_secs(60));
+    assert_eq!(requested.await, Err(ErrorCode::NotLeaderOrFollower), "1 leads again, but not since that epoch");
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ impl Partition {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         // Which jobs a run still lacks follows from the image that names the run.
         let image = access.metadata.image();
-        let found = match self.ask_tier(&image, ask, read.offsets.bound(ask.isolation)) {
+        let found = match self.query_tier(&image, ask, read.offsets.bound(ask.isolation)) {
             TierRead::Ready(found) => found,
             TierRead::Pending if sabotage::on(sabotage::TierAwayIsOutOfRange) => {
                 return Err(ErrorCode::OffsetOutOfRange);
@@ -130,10 +130,10 @@ impl Partition {
             last_fetched_epoch: -1,
             leader_only: false,
         };
-        matches!(self.ask_tier(&access.metadata.image(), &ask, Offset::MAX), TierRead::Pending)
+        matches!(self.query_tier(&access.metadata.image(), &ask, Offset::MAX), TierRead::Pending)
     }
 
-    fn ask_tier(&self, image: &ClusterImage, ask: &ReadRequest, up_to: Offset) -> TierRead {
+    fn query_tier(&self, image: &ClusterImage, ask: &ReadRequest, up_to: Offset) -> TierRead {
         let Some(access) = self.replication.tier_access() else { return TierRead::Unreadable };
         // The partition hears of a new log start a moment later, and then wakes its readers.
         let has_offset = |log: &&RemoteLog| (log.start..log.end).contains(&ask.from);

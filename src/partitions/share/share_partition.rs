@@ -179,21 +179,21 @@ impl SharePartition {
     }
 
     /// Gives a consumer what is available of the records that were read. Others may have been faster.
-    pub fn acquire(&mut self, asked: &AcquireRequest<'_>, limits: &DeliveryLimits, now_ms: u64) -> Acquired {
+    pub fn acquire(&mut self, requested: &AcquireRequest<'_>, limits: &DeliveryLimits, now_ms: u64) -> Acquired {
         let mut acquired = Acquired { has_more: true, ..Acquired::default() };
-        let mut next = asked.read.from.max(self.start);
+        let mut next = requested.read.from.max(self.start);
         let end_before = self.end;
-        for batch in asked.batches.iter().filter(|batch| batch.last >= asked.read.from) {
+        for batch in requested.batches.iter().filter(|batch| batch.last >= requested.read.from) {
             if batch.last < next {
                 continue;
             }
             // The log has no records at the offsets that it leaves out.
-            self.give_up((next, batch.first - 1), asked.read.until, limits);
+            self.give_up((next, batch.first - 1), requested.read.until, limits);
             let range = (next.max(batch.first), batch.last);
             if batch.is_deliverable {
-                self.acquire_batch(range, asked, limits, now_ms, &mut acquired);
+                self.acquire_batch(range, requested, limits, now_ms, &mut acquired);
             } else {
-                self.give_up(range, asked.read.until, limits);
+                self.give_up(range, requested.read.until, limits);
             }
             next = batch.last + 1;
             if !acquired.has_more || self.end < next {
@@ -211,20 +211,20 @@ impl SharePartition {
     fn acquire_batch(
         &mut self,
         (first, last): (Offset, Offset),
-        asked: &AcquireRequest<'_>,
+        requested: &AcquireRequest<'_>,
         limits: &DeliveryLimits,
         now_ms: u64,
         acquired: &mut Acquired,
     ) {
         let known = self.records.within(first, last.min(self.end - 1)).filter(|(_, _, known)| known.is_free());
         let mut parts: Vec<_> = known.map(|(first, last, known)| (first, last, known.count, known.together)).collect();
-        if self.has_room(asked.read.until, limits) && (first..=last).contains(&self.end) {
+        if self.has_room(requested.read.until, limits) && (first..=last).contains(&self.end) {
             parts.push((self.end, last, 0, 0));
         }
         let records =
             |acquired: &Acquired| acquired.ranges.iter().map(|range| range.last - range.first + 1).sum::<i64>();
         for (first, last, count, together) in parts {
-            let left = asked.records_max - records(acquired);
+            let left = requested.records_max - records(acquired);
             // Records that may break the consumer travel without others, and the more often they were delivered, the
             // fewer of them together.
             let most = match limits.suspects_max(count, together) {
@@ -232,7 +232,7 @@ impl SharePartition {
                 Some(1) => 0,
                 Some(_) => acquired.suspects_left.unwrap_or(0),
                 None if acquired.suspects_left.is_some() => 0,
-                None if asked.is_strict => left,
+                None if requested.is_strict => left,
                 None => i64::MAX,
             };
             let most = if acquired.suspects_left.is_some() { most.min(left) } else { most };
@@ -241,14 +241,14 @@ impl SharePartition {
                 return;
             }
             let last = last.min(first.saturating_add(most - 1));
-            self.lock((first, last), asked.member, now_ms.saturating_add(limits.lock_ms));
+            self.lock((first, last), requested.member, now_ms.saturating_add(limits.lock_ms));
             self.events.redelivered += if count > 0 { last - first + 1 } else { 0 };
             acquired.push(AcquiredRange { first, last, count: count.saturating_add(1) });
             if let Some(suspects_left) = &mut acquired.suspects_left {
                 *suspects_left -= last - first + 1;
             }
         }
-        acquired.has_more = records(acquired) < asked.records_max;
+        acquired.has_more = records(acquired) < requested.records_max;
     }
 
     fn lock(&mut self, (first, last): (Offset, Offset), member: &Arc<str>, until_ms: u64) {

@@ -67,8 +67,8 @@ async fn lags<'a>(
 ) -> Result<Vec<PartitionLag<'a>>, WebError> {
     let mut committed = call.client.group_offsets(&group.listing.id).await.map_err(refused)?;
     committed.retain(|partition, _| only.is_none_or(|only| only == partition));
-    let asked = committed.keys().map(|partition| (partition.clone(), LOG_END)).collect();
-    let ends = call.client.offsets_at(&asked, Visible::Committed).await;
+    let requested = committed.keys().map(|partition| (partition.clone(), LOG_END)).collect();
+    let ends = call.client.offsets_at(&requested, Visible::Committed).await;
     let mut members = BTreeMap::new();
     for member in &group.members {
         members.extend(member.assignment.iter().map(|partition| (partition, member)));

@@ -43,8 +43,8 @@ pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
     let link = ResourceLink { url: link.below("offset"), crn: format!("{}/offset_type={BOTH_ENDS}", link.crn) };
     let mut answer = of_partition(&call, "KafkaPartitionWithOffsets", &link, topic, index);
     for (name, end) in [("earliest_offset", LOG_START), ("latest_offset", LOG_END)] {
-        let asked = BTreeMap::from([(PartitionName::new(topic, index), end)]);
-        let found = call.client.offsets_at(&asked, Visible::Everything).await.into_values().next();
+        let requested = BTreeMap::from([(PartitionName::new(topic, index), end)]);
+        let found = call.client.offsets_at(&requested, Visible::Everything).await.into_values().next();
         answer = answer.with(name, found.ok_or_else(unknown_topic)?.map_err(refused)?);
     }
     Ok(answer.answer())

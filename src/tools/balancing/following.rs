@@ -31,13 +31,13 @@ pub async fn follow(
     let client = client.with_retries(QUIET_RETRIES);
     let mut answered = env.now();
     loop {
-        let asked = env.now();
+        let requested = env.now();
         match client.ask(Destination::Any, &BalancingRequest::default()).await {
             Ok(report) if is_over(&report) => return Ok(report),
             Ok(report) => {
                 answered = env.now();
                 show(Ok(&report));
-                env.sleep(((answered - asked) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+                env.sleep(((answered - requested) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             }
             Err(ClientError::TimedOut { last, .. }) if env.now() - answered > SILENCE_MAX => {
                 return Err(ClientError::TimedOut { after: SILENCE_MAX, last }.into());

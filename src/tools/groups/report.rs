@@ -180,7 +180,7 @@ pub async fn overviews_by_admin_api(
     client: &KafkaClient,
     topic: Option<&str>,
 ) -> Result<Vec<GroupOverview>, ClientError> {
-    let asked = stream::iter(client.list_groups().await?).map(|listed| async move {
+    let requested = stream::iter(client.list_groups().await?).map(|listed| async move {
         let mut group = match client.describe_any_group(&listed.id).await {
             Ok(Some(group)) => group,
             Err(error) if !is_denial(error.code()) => return Err(error),
@@ -193,7 +193,7 @@ pub async fn overviews_by_admin_api(
         }
         Ok(Some((group, offsets)))
     });
-    let groups: Vec<_> = asked.buffered(GROUPS_AT_ONCE).try_collect().await?;
+    let groups: Vec<_> = requested.buffered(GROUPS_AT_ONCE).try_collect().await?;
     let ends = log_ends(client, groups.iter().flatten().flat_map(|(_, offsets)| offsets.keys())).await?;
     let overviews = groups.iter().flatten().map(|(group, offsets)| plain_facts(group, offsets, &ends).overview);
     Ok(overviews.filter(|overview| topic.is_none() || overview.topic_count > 0).collect())

@@ -94,11 +94,12 @@ pub async fn await_start(
     let mut round_seen = None;
     let waiting = async {
         loop {
-            let asked = env.now();
+            let requested = env.now();
             last = watch.next(drop).await?;
             // The notices of a round before the command may name an obstacle that is gone.
             let answered = last.sync.as_ref().and_then(|sync| sync.answered_ms).map(Duration::from_millis);
-            let has_round_after = |moment: Instant| answered.is_some_and(|ago| asked > moment + ago + AGE_RESOLUTION);
+            let has_round_after =
+                |moment: Instant| answered.is_some_and(|ago| requested > moment + ago + AGE_RESOLUTION);
             round_seen = round_seen.or(has_round_after(commanded).then(|| env.now()));
             let are_fresh = round_seen.is_some_and(|seen| has_round_after(seen) || env.now() - seen >= NOTICES_DELAY);
             if missing(&last, topics).all(|(_, error)| are_fresh && error.is_some()) {
@@ -142,12 +143,12 @@ impl<'a> MirrorWatch<'a> {
         let env = self.client.env();
         loop {
             env.sleep(self.pause).await;
-            let asked = env.now();
+            let requested = env.now();
             let answer = self.client.mirrors().await;
             let topics = answer.iter().flat_map(|all| &all.mirrors).flat_map(|mirror| &mirror.topics);
             let partitions = u32::try_from(topics.map(|it| it.partitions.len()).sum::<usize>()).unwrap_or(u32::MAX);
             let longest = PAUSE_MAX.max(PAUSE_PER_PARTITION * partitions);
-            self.pause = ((env.now() - asked) * PAUSE_FACTOR).clamp(PAUSE_MIN, longest);
+            self.pause = ((env.now() - requested) * PAUSE_FACTOR).clamp(PAUSE_MIN, longest);
             match answer {
                 Ok(all) if all.metadata_offset < self.metadata_offset => {}
                 Ok(all) => {

@@ -95,10 +95,10 @@ pub(super) enum DecodingState {
 impl RecordView {
     /// A view that prints and passes everything as it is. `warn` is told once about each schema whose records fail.
     pub fn new(env: &Env, schemas: SchemaLoader, warn: fn(&str)) -> RecordView {
-        let (queries, mut asked) = mpsc::channel::<SchemaQuery>(1);
+        let (queries, mut requested) = mpsc::channel::<SchemaQuery>(1);
         let has_registry = schemas.0.is_ok();
         env.spawn(async move {
-            while let Some((id, subject, response)) = asked.recv().await {
+            while let Some((id, subject, response)) = requested.recv().await {
                 _ = response.send(schemas.named(id, &subject).await);
             }
         });

@@ -384,8 +384,8 @@ impl LinesBatch {
 
 /// A topic with its partitions. Asking creates it, if the broker allows that; `None` if it does not exist after that.
 pub async fn created_topic(client: &KafkaClient, topic: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
-    let asked = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
-    let request = MetadataRequest::default().with_topics(Some(vec![asked])).with_allow_auto_topic_creation(true);
+    let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
+    let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);
     let request = request.with_include_topic_authorized_operations(true);
     let read = |response: MetadataResponse| {
         let found = response.topics.into_iter().next().ok_or_else(|| Refusal::missing(topic))?;

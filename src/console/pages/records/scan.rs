@@ -220,8 +220,8 @@ impl<T: Send + 'static> RecordScan<T> {
     async fn round(&mut self) -> Result<(), PageFailure> {
         let sieve = Arc::clone(&self.sieve);
         let wanted = self.windows.wanted();
-        let asked = wanted.iter().map(|window| (window.partition, window.next_fetch())).collect();
-        let mut responses = sieve.client.fetch_stored(&sieve.topic, &asked).await;
+        let requested = wanted.iter().map(|window| (window.partition, window.next_fetch())).collect();
+        let mut responses = sieve.client.fetch_stored(&sieve.topic, &requested).await;
         let mut fetched = Vec::new();
         for mut window in wanted {
             let partition = window.partition;
@@ -248,7 +248,7 @@ impl<T: Send + 'static> RecordScan<T> {
         self.take(fetched).await?;
         self.stalls = if is_stalled { self.stalls + 1 } else { 0 };
         if self.stalls > STALLS_MAX {
-            for (partition, (offset, _)) in asked {
+            for (partition, (offset, _)) in requested {
                 self.give_up(
                     partition,
                     format!("{}-{partition}: the leader returned no data at offset {offset}", sieve.topic),

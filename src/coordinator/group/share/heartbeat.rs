@@ -128,9 +128,10 @@ impl ShareUpdate<'_> {
             let start = if known_topics.contains(&topic.id) { 0 } else { -1 };
             for partition in 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX) {
                 let partition = TopicIdPartition { topic: topic.id, partition };
-                let (asked_ms, start) = self.group.own.soft.asked.get(&partition).copied().unwrap_or((0, start));
-                let is_asked = (0..RETRY_INTERVAL_MS).contains(&now.saturating_sub(asked_ms)) && asked_ms != 0;
-                let is_coming = is_asked && shared.initializing.contains(&partition);
+                let (requested_ms, start) = self.group.own.soft.asked.get(&partition).copied().unwrap_or((0, start));
+                let is_requested =
+                    (0..RETRY_INTERVAL_MS).contains(&now.saturating_sub(requested_ms)) && requested_ms != 0;
+                let is_coming = is_requested && shared.initializing.contains(&partition);
                 if !is_coming && !shared.initialized.contains(&partition) {
                     missing.insert(partition, start);
                     names.insert(topic.id, topic.name.clone());

@@ -78,8 +78,8 @@ impl ShareUpdate<'_> {
         for partition in &change.failed {
             shared.initializing.remove(partition);
             // The next heartbeat asks again.
-            if let Some((asked_ms, _)) = self.group.own.soft.asked.get_mut(partition) {
-                *asked_ms = 0;
+            if let Some((requested_ms, _)) = self.group.own.soft.asked.get_mut(partition) {
+                *requested_ms = 0;
             }
         }
         change.deleted.iter().for_each(|topic| _ = shared.deleting.remove(topic));

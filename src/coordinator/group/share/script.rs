@@ -99,8 +99,9 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
         GroupAnswer::ShareGroupHeartbeat(Ok(alive)) => {
             let assigned = alive.assignment.as_ref().map_or_else(String::new, show_partitions);
             let mut text = format!("alive {} epoch={}{assigned}", alive.member_id, alive.epoch);
-            if let Some(asked) = &alive.initialization {
-                let _ = write!(text, " asks for{} of epoch {}", show_offsets(&asked.partitions), asked.state_epoch);
+            if let Some(requested) = &alive.initialization {
+                let _ =
+                    write!(text, " asks for{} of epoch {}", show_offsets(&requested.partitions), requested.state_epoch);
             }
             text
         }
@@ -119,8 +120,8 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
             format!("shared{}", show_partitions(&by_topic(&ids)))
         }
         GroupAnswer::SharedPartitionsChanged(()) => "noted".to_owned(),
-        GroupAnswer::SetShareOffsets(Ok(asked)) => {
-            format!("asks for{} of epoch {}", show_offsets(&asked.partitions), asked.state_epoch)
+        GroupAnswer::SetShareOffsets(Ok(requested)) => {
+            format!("asks for{} of epoch {}", show_offsets(&requested.partitions), requested.state_epoch)
         }
         GroupAnswer::SetShareOffsets(Err(refused)) => format!("share-offsets {}", refused.code),
         GroupAnswer::BeginShareDeletion(Ok(deletion)) => {

@@ -100,9 +100,9 @@ impl ControllerRequest for EndRun {
 
 /// Cancels a move whose reason has ended, whose new broker cannot take it, or that has no replica left to copy from.
 /// At its end the preferred replica leads.
-fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
+fn end_move(round: &mut Round, requested: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
     let image = round.image();
-    let goals = &asked.goals;
+    let goals = &requested.goals;
     let mut change = None;
     if let Ok(mut plan) = round.plan(topic, index) {
         let partition = plan.before;
@@ -112,10 +112,10 @@ fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, Part
             MoveReason::Balancing => goals.balance,
         };
         let cannot_take =
-            |id: &BrokerId| goals.draining.contains(id) || goals.is_gone(image, *id) || asked.overfull.contains(id);
+            |id: &BrokerId| goals.draining.contains(id) || goals.is_gone(image, *id) || requested.overfull.contains(id);
         let has_failed =
             |id: &BrokerId| image.brokers.by_id(*id).is_some_and(|it| !it.has_online(partition.directory(*id)));
-        let may_return = |id: &BrokerId| !asked.absent.contains(id) && !goals.is_gone(image, *id);
+        let may_return = |id: &BrokerId| !requested.absent.contains(id) && !goals.is_gone(image, *id);
         let has_source = partition.leader.is_some() || partition.isr.iter().chain(&partition.elr).any(may_return);
         let goes_on = is_wanted
             && has_source

@@ -19,8 +19,9 @@ fn fetch(partition: &mut SharePartition, end: Offset, now_ms: u64) -> Vec<Offset
     let Some(read) = partition.next_read(&LIMITS) else { return Vec::new() };
     let batch = |first| LogBatch { first, last: first, is_deliverable: true };
     let batches = Vec::from_iter((read.from..end).take(10).map(batch));
-    let asked = AcquireRequest { member: &Arc::from("a"), read, batches: &batches, records_max: 10, is_strict: true };
-    partition.acquire(&asked, &LIMITS, now_ms).ranges.iter().flat_map(|range| range.first..=range.last).collect()
+    let requested =
+        AcquireRequest { member: &Arc::from("a"), read, batches: &batches, records_max: 10, is_strict: true };
+    partition.acquire(&requested, &LIMITS, now_ms).ranges.iter().flat_map(|range| range.first..=range.last).collect()
 }
 
 /// Releases the offsets that `fails` names, accepts the others, and returns how many ranges are written.

@@ -33,8 +33,8 @@ fn fetch(
 ) -> Vec<AcquiredRange> {
     let Some(read) = partition.next_read(&LIMITS) else { return Vec::new() };
     let batches = batches_from(read.from);
-    let asked = AcquireRequest { member: &Arc::from(member), read, batches: &batches, records_max, is_strict };
-    partition.acquire(&asked, &LIMITS, now_ms).ranges
+    let requested = AcquireRequest { member: &Arc::from(member), read, batches: &batches, records_max, is_strict };
+    partition.acquire(&requested, &LIMITS, now_ms).ranges
 }
 
 /// `0-9*1` for offsets that were delivered once.
