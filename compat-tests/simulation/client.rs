@@ -121,8 +121,8 @@ impl Client {
     }
 
     async fn refresh_from(&mut self, node: usize) {
-        let Some(answer) = self.ask(node, version::METADATA, requests::all_metadata()).await else { return };
-        for (tp, partition) in requests::found(&answer, topic_partitions().chain(ledger_partitions())) {
+        let Some(response) = self.ask(node, version::METADATA, requests::all_metadata()).await else { return };
+        for (tp, partition) in requests::found(&response, topic_partitions().chain(ledger_partitions())) {
             let changes = (usize::try_from(partition.leader_id.0 - 1).ok(), partition.leader_epoch);
             if changes.1 >= self.leader_epoch(tp) && self.leaders.insert(tp, changes) != Some(changes) {
                 note!(self, "{tp:?} is led by {:?} in epoch {}, says {}", changes.0, changes.1, self.host(node));

@@ -48,11 +48,11 @@ impl Connection {
             let sent = self.send_now(version, &request).await?;
             self.receive_now(&sent).await
         });
-        let answer = answered.await.ok().flatten();
-        if answer.is_none() {
+        let response = answered.await.ok().flatten();
+        if response.is_none() {
             self.hang_up().await;
         }
-        answer
+        response
     }
 
     /// Sends `request`, on a new connection if need be.
@@ -66,11 +66,11 @@ impl Connection {
 
     /// Waits for the answer to the oldest request.
     pub async fn receive<R: Request>(&mut self, sent: SentRequest<R>, timeout: Duration) -> Option<R::Response> {
-        let answer = tokio::time::timeout(timeout, self.receive_now(&sent)).await.ok().flatten();
-        if answer.is_none() {
+        let response = tokio::time::timeout(timeout, self.receive_now(&sent)).await.ok().flatten();
+        if response.is_none() {
             self.hang_up().await;
         }
-        answer
+        response
     }
 
     /// Ends the connection, and rests a little so that a broker that is down is not asked all the time.

@@ -18,7 +18,7 @@ use kafka_protocol::records::{RecordBatchDecoder, TimestampType};
 use ottla::records::BatchBuilder;
 use uuid::Uuid;
 
-use crate::checkers::log::{FetchAnswer, SeenRecord};
+use crate::checkers::log::{FetchReply, SeenRecord};
 use crate::checkers::{TOPICS, TopicPartition, topic_partitions};
 
 /// Versions the workload speaks, where it has no choice to make.
@@ -186,8 +186,8 @@ pub fn fetch(how: FetchHow, requested: &[(Named, i32, i64)]) -> FetchRequest {
 }
 
 /// The answer about one partition, without an error, as the checkers want it.
-pub fn fetched(partition: PartitionData) -> Result<FetchAnswer, String> {
-    Ok(FetchAnswer {
+pub fn fetched(partition: PartitionData) -> Result<FetchReply, String> {
+    Ok(FetchReply {
         high_watermark: partition.high_watermark,
         last_stable: partition.last_stable_offset,
         log_start: partition.log_start_offset,
@@ -243,17 +243,17 @@ pub fn all_metadata() -> MetadataRequest {
 }
 
 /// The partitions with records in an answer about metadata.
-pub fn partitions(answer: &MetadataResponse) -> impl Iterator<Item = (TopicPartition, &MetadataResponsePartition)> {
-    found(answer, topic_partitions())
+pub fn partitions(response: &MetadataResponse) -> impl Iterator<Item = (TopicPartition, &MetadataResponsePartition)> {
+    found(response, topic_partitions())
 }
 
 /// Those of `wanted` that are in an answer about metadata.
 pub fn found(
-    answer: &MetadataResponse,
+    response: &MetadataResponse,
     wanted: impl Iterator<Item = TopicPartition>,
 ) -> impl Iterator<Item = (TopicPartition, &MetadataResponsePartition)> {
     wanted.filter_map(move |tp| {
-        let topic = answer.topics.iter().find(|topic| topic.name.as_ref().is_some_and(|name| &***name == tp.0))?;
+        let topic = response.topics.iter().find(|topic| topic.name.as_ref().is_some_and(|name| &***name == tp.0))?;
         Some((tp, topic.partitions.iter().find(|partition| partition.partition_index == tp.1)?))
     })
 }

@@ -57,7 +57,7 @@ pub enum StoreChange {
 #[derive(Clone, Debug)]
 pub struct SimulatedStore(Arc<Mutex<StoreState>>);
 
-type StoreAnswer = oneshot::Sender<Result<Objects>>;
+type StoreResponse = oneshot::Sender<Result<Objects>>;
 
 #[derive(Debug)]
 struct StoreState {
@@ -66,8 +66,8 @@ struct StoreState {
     now_ms: u64,
     objects: BTreeMap<Path, Bytes>,
     /// By the time at which they are carried out, and their number.
-    under_way: BTreeMap<(u64, u64), (Operation, Option<StoreAnswer>)>,
-    unanswered: Vec<StoreAnswer>,
+    under_way: BTreeMap<(u64, u64), (Operation, Option<StoreResponse>)>,
+    unanswered: Vec<StoreResponse>,
     requests: u64,
 }
 
@@ -110,9 +110,9 @@ impl SimulatedStore {
         state.now_ms = now_ms;
         while let Some(due) = state.under_way.first_entry().filter(|due| due.key().0 <= now_ms) {
             let (operation, sender) = due.remove();
-            let (answer, change) = state.carry_out(operation);
+            let (response, change) = state.carry_out(operation);
             if let Some(sender) = sender {
-                _ = sender.send(answer);
+                _ = sender.send(response);
             }
             if change.is_some() {
                 return change;
@@ -142,15 +142,15 @@ impl SimulatedStore {
     }
 
     async fn request(&self, operation: Operation) -> Result<Objects> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.0.lock().accept(operation, sender);
-        answer.await.unwrap_or_else(|_| Err(failure("connection reset")))
+        response.await.unwrap_or_else(|_| Err(failure("connection reset")))
     }
 }
 
 impl StoreState {
     /// Draws the fate of a request.
-    fn accept(&mut self, operation: Operation, sender: StoreAnswer) {
+    fn accept(&mut self, operation: Operation, sender: StoreResponse) {
         let soon = self.rng.random_range(0..40);
         let late = self.rng.random_range(500..LATE_MS_MAX);
         let is_pack = matches!(&operation, Operation::Put { path, .. } if path.to_string().contains("/packs/"));

@@ -69,7 +69,7 @@ fn beside<T>(broker: &Broker, what: &str, absurd: impl FnOnce(&mut Client) -> T)
             thread::yield_now();
         }
         let began = Instant::now();
-        let answer = absurd(&mut client);
+        let response = absurd(&mut client);
         let taken = began.elapsed();
         over.store(true, Ordering::SeqCst);
         let slowest = witness.join().expect("the witness is served");
@@ -78,7 +78,7 @@ fn beside<T>(broker: &Broker, what: &str, absurd: impl FnOnce(&mut Client) -> T)
         let slowest = slowest.as_millis();
         println!("{what}: {taken} ms; witness at most {slowest} ms; {} MiB more", swollen >> 20);
         assert!(swollen < PEAK_BYTES_MAX, "{what}: {} MiB more", swollen >> 20);
-        answer
+        response
     })
 }
 
@@ -185,8 +185,8 @@ fn a_hundred_thousand_partitions_are_read_in_one_request() {
             let request = asks::fetch(version, topic, &wanted);
             let what = format!("fetch v{version} of 100000 {what} partitions");
             let response = beside(&broker, &what, |client| client.call(version, &request));
-            let answers = response.responses.iter().map(|topic| topic.partitions.len()).sum::<usize>();
-            assert_eq!(answers, NAMES, "{what}");
+            let responses = response.responses.iter().map(|topic| topic.partitions.len()).sum::<usize>();
+            assert_eq!(responses, NAMES, "{what}");
             let sound = response.responses.iter().flat_map(|topic| &topic.partitions);
             assert_eq!(sound.filter(|partition| partition.error_code == code::NONE).count(), known);
         }
@@ -199,9 +199,9 @@ fn a_hundred_thousand_partitions_are_read_in_one_request() {
             let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![requested]);
             let what = format!("list offsets {timestamp} of 100000 {what} partitions");
             let response = beside(&broker, &what, |client| client.call(10, &request));
-            let answers = &response.topics[0].partitions;
-            let sound = answers.iter().filter(|partition| partition.error_code == code::NONE).count();
-            assert_eq!((answers.len(), sound), (NAMES, known));
+            let responses = &response.topics[0].partitions;
+            let sound = responses.iter().filter(|partition| partition.error_code == code::NONE).count();
+            assert_eq!((responses.len(), sound), (NAMES, known));
         }
     }
 }

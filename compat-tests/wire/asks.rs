@@ -183,9 +183,9 @@ impl Client {
 
     /// Produces one batch that must be taken, and returns the offset it got.
     pub fn append(&mut self, topic: &Topic, partition: i32, batch: Bytes) -> i64 {
-        let answer = self.produce(topic, partition, batch);
-        assert_eq!(answer.error_code, code::NONE, "{:?}", answer.error_message);
-        answer.base_offset
+        let response = self.produce(topic, partition, batch);
+        assert_eq!(response.error_code, code::NONE, "{:?}", response.error_message);
+        response.base_offset
     }
 
     /// Fetches from one partition, and returns what is said of it.

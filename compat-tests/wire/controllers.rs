@@ -40,12 +40,12 @@ fn what_is_forwarded_to_a_controller_that_hosts_nothing_is_answered() {
         .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
     let response = client.call(0, &envelope);
     assert_eq!(response.error_code, code::NONE);
-    let mut answer = response.response_data.expect("an answer inside");
+    let mut reply = response.response_data.expect("an answer inside");
     // Correlation id and no tags: the header.
     answer.advance(5);
-    let answer = CreateTopicsResponse::decode(&mut answer, 7).expect("of its shape");
+    let reply = CreateTopicsResponse::decode(&mut reply, 7).expect("of its shape");
     // There is no broker to put a replica on: decided, not timed out.
-    assert_eq!(answer.topics[0].error_code, code::INVALID_REPLICATION_FACTOR, "{:?}", answer.topics[0].error_message);
+    assert_eq!(reply.topics[0].error_code, code::INVALID_REPLICATION_FACTOR, "{:?}", reply.topics[0].error_message);
 }
 
 #[test]

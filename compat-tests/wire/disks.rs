@@ -49,8 +49,8 @@ fn commit(client: &mut Client, topic: &Topic, offset: i64) -> i16 {
 
 /// The error of each directory, and the partitions of `topic` in it.
 fn log_dirs(client: &mut Client, topic: &Topic) -> Vec<(i16, Vec<i32>)> {
-    let answer = client.call(4, &DescribeLogDirsRequest::default().with_topics(None));
-    let dirs = answer.results.iter().map(|dir| {
+    let response = client.call(4, &DescribeLogDirsRequest::default().with_topics(None));
+    let dirs = response.results.iter().map(|dir| {
         let found = dir.topics.iter().filter(|found| found.name == topic.wire());
         let partitions = found.flat_map(|found| &found.partitions).map(|partition| partition.partition_index);
         (dir.error_code, partitions.collect())
@@ -117,9 +117,9 @@ fn a_write_that_finds_no_room_waits_for_it() {
     assert_eq!(produce(&mut client, &topic, 0), code::KAFKA_STORAGE_ERROR);
     assert_eq!(client.fetch(&topic, 0, 0).high_watermark, 1, "what waits is not seen");
     leave(&disks.records, 1 << 30);
-    let answer = waiting.receive::<kafka_protocol::messages::ProduceRequest>();
-    let answer = &answer.responses[0].partition_responses[0];
-    assert_eq!((answer.error_code, answer.base_offset), (code::NONE, 1));
+    let response = waiting.receive::<kafka_protocol::messages::ProduceRequest>();
+    let response = &response.responses[0].partition_responses[0];
+    assert_eq!((response.error_code, response.base_offset), (code::NONE, 1));
     produce_until(&mut client, &topic, 0, code::NONE);
 }
 

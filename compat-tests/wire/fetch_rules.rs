@@ -68,10 +68,10 @@ fn a_topic_may_ask_for_a_codec_of_its_own() {
 fn append_time_is_the_brokers() {
     let (_broker, mut client, topic) = setup(1, &[("message.timestamp.type", "LogAppendTime")]);
     let before = now_ms();
-    let answer = client.produce(&topic, 0, Batch::at(1_000, &["a", "b"]).bytes());
+    let response = client.produce(&topic, 0, Batch::at(1_000, &["a", "b"]).bytes());
     let after = now_ms();
-    assert_eq!((answer.error_code, answer.base_offset), (code::NONE, 0));
-    let appended = answer.log_append_time_ms;
+    assert_eq!((response.error_code, response.base_offset), (code::NONE, 0));
+    let appended = response.log_append_time_ms;
     assert!((before..=after).contains(&appended), "{before} <= {appended} <= {after}");
     let found = stored(&mut client, &topic);
     assert_eq!(attributes_and_max_timestamp(&found[0]), (APPEND_TIME, appended));

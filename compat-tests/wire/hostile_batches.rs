@@ -93,15 +93,15 @@ fn spoiled_batches_are_refused_or_stored_whole() {
     let mut refused = 0;
     for number in 0..SPOILED {
         let batch: Bytes = spoiled(&mut generator, number).into();
-        let answer = client.produce(&topic, 0, batch.clone());
-        assert!(ANSWERS.contains(&answer.error_code), "{} for {batch:?}", answer.error_code);
-        if answer.error_code != code::NONE {
+        let response = client.produce(&topic, 0, batch.clone());
+        assert!(ANSWERS.contains(&response.error_code), "{} for {batch:?}", response.error_code);
+        if response.error_code != code::NONE {
             refused += 1;
-        } else if answer.base_offset == end {
+        } else if response.base_offset == end {
             end += claimed(&batch);
             stored += 1;
         } else {
-            assert!(answer.base_offset < end, "a duplicate: {batch:?}");
+            assert!(response.base_offset < end, "a duplicate: {batch:?}");
         }
         if number % 1_000 == 999 {
             assert_eq!(check_log(&mut client, &topic, end), stored);

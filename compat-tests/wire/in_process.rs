@@ -202,8 +202,8 @@ fn a_user_above_its_quota_waits_and_others_do_not() {
             let fresh = brokers.client("fast");
             fresh.send(to, 12, &crate::asks::metadata(12, &["t"])).await.unwrap();
             let hasty = fresh.with_request_timeout(Duration::from_secs(2));
-            let answers = futures_util::future::join_all((0..3).map(|_| hasty.send(to, 9, &large))).await;
-            assert!(answers.iter().filter(|answer| answer.is_ok()).count() <= 1, "{answers:?}");
+            let responses = futures_util::future::join_all((0..3).map(|_| hasty.send(to, 9, &large))).await;
+            assert!(responses.iter().filter(|answer| answer.is_ok()).count() <= 1, "{responses:?}");
             let error = admin.send(to, 9, &large.with_acks(0)).await.unwrap_err();
             assert!(matches!(error, ClientError::Invalid(_)), "{error}");
         }

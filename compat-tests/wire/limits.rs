@@ -163,8 +163,8 @@ fn a_slow_sender_disturbs_nobody_and_is_answered_in_the_end() {
             other.append(&topic, 0, Batch::of(&["meanwhile"]).bytes());
         }
     }
-    let answer = slow.receive::<kafka_protocol::messages::ProduceRequest>();
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, code::NONE);
+    let response = slow.receive::<kafka_protocol::messages::ProduceRequest>();
+    assert_eq!(response.responses[0].partition_responses[0].error_code, code::NONE);
     assert_eq!(slow.receive::<MetadataRequest>().topics[0].error_code, code::NONE);
 }
 
@@ -188,13 +188,13 @@ fn a_client_that_never_reads_is_not_served_for_ever() {
     let broker = Broker::start();
     let mut greedy = broker.client();
     let request = long_story(broker.node());
-    let answer_bytes = {
+    let response_bytes = {
         let mut probe = broker.client();
         let frame = probe.frame(4, &request);
         probe.write(&frame).expect("the broker reads");
         probe.read_frame().expect("an answer").len()
     };
-    assert!(answer_bytes > 20_000, "{answer_bytes}");
+    assert!(response_bytes > 20_000, "{response_bytes}");
     let frame = greedy.frame(4, &request);
     greedy.stream().set_nonblocking(true).expect("a socket");
     let mut sent = 0;
@@ -207,7 +207,7 @@ fn a_client_that_never_reads_is_not_served_for_ever() {
         other.append(&topic, 0, Batch::of(&["x"]).bytes());
     }
     let handled = broker.services().api_stats.read(DESCRIBE_CONFIGS).requests;
-    assert!(handled < HANDLED_MAX, "{handled} of {sent} requests were handled, of {answer_bytes} bytes each");
+    assert!(handled < HANDLED_MAX, "{handled} of {sent} requests were handled, of {response_bytes} bytes each");
     drop(greedy);
     other.append(&topic, 0, Batch::of(&["still here"]).bytes());
 }

@@ -151,13 +151,13 @@ impl Member {
 fn complete(members: &mut [&mut Member], generation: i32) {
     const SHARES: [&[u8]; 3] = [b"first", b"second", b"third"];
     let ids: Vec<String> = {
-        let answers: Vec<JoinGroupResponse> = members.iter_mut().map(|member| member.joined()).collect();
-        for (place, answer) in answers.iter().enumerate() {
-            assert_eq!((answer.error_code, answer.generation_id), (code::NONE, generation));
-            assert_eq!(answer.leader, answers[0].member_id);
-            assert_eq!(answer.members.len(), if place == 0 { members.len() } else { 0 }, "only the leader sees all");
+        let responses: Vec<JoinGroupResponse> = members.iter_mut().map(|member| member.joined()).collect();
+        for (place, response) in responses.iter().enumerate() {
+            assert_eq!((response.error_code, response.generation_id), (code::NONE, generation));
+            assert_eq!(response.leader, responses[0].member_id);
+            assert_eq!(response.members.len(), if place == 0 { members.len() } else { 0 }, "only the leader sees all");
         }
-        answers.iter().map(|answer| answer.member_id.to_string()).collect()
+        responses.iter().map(|response| response.member_id.to_string()).collect()
     };
     let assignments: Vec<(&str, &[u8])> = ids.iter().map(String::as_str).zip(SHARES).collect();
     for (place, member) in members.iter_mut().enumerate().rev() {
@@ -222,10 +222,10 @@ fn a_group_grows_to_three_and_shrinks_to_one() {
     third.await_rebalance();
     third.send_join();
     second.send_join();
-    let answers = [second.joined(), third.joined()];
-    assert!(answers.iter().all(|answer| (answer.error_code, answer.generation_id) == (code::NONE, 4)));
+    let responses = [second.joined(), third.joined()];
+    assert!(responses.iter().all(|answer| (answer.error_code, answer.generation_id) == (code::NONE, 4)));
     assert_eq!(second.commit(&topic), code::REBALANCE_IN_PROGRESS, "nobody knows yet who has what");
-    let is_second = answers[0].leader == answers[0].member_id;
+    let is_second = responses[0].leader == responses[0].member_id;
     let (leader, other) = if is_second { (&mut second, &mut third) } else { (&mut third, &mut second) };
     other.send_sync(&[]);
     leader.send_sync(&[(&leader.id.clone(), b"all")]);
@@ -250,10 +250,10 @@ fn a_static_member_restarts_without_a_rebalance() {
 
     let mut restarted = Member::new(&broker, "group", Some("follower"));
     restarted.send_join();
-    let answer = restarted.joined();
-    assert_eq!((answer.error_code, answer.generation_id), (code::NONE, 2), "the same generation");
+    let response = restarted.joined();
+    assert_eq!((response.error_code, response.generation_id), (code::NONE, 2), "the same generation");
     assert_ne!(restarted.id, follower.id);
-    assert_eq!((answer.leader.as_str(), answer.skip_assignment), (&*leader.id, false));
+    assert_eq!((response.leader.as_str(), response.skip_assignment), (&*leader.id, false));
     restarted.send_sync(&[]);
     assert_eq!(restarted.synced(), (code::NONE, b"second".to_vec()), "and the same share");
     assert_eq!((leader.heartbeat(), restarted.heartbeat()), (code::NONE, code::NONE));
@@ -261,10 +261,14 @@ fn a_static_member_restarts_without_a_rebalance() {
 
     let mut successor = Member::new(&broker, "group", Some("leader"));
     successor.send_join();
-    let answer = successor.joined();
-    assert_eq!((answer.error_code, answer.generation_id), (code::NONE, 2));
-    assert_eq!((&answer.leader, answer.skip_assignment), (&answer.member_id, true), "it leads, and has no need to");
-    assert_eq!(answer.members.len(), 2);
+    let response = successor.joined();
+    assert_eq!((response.error_code, response.generation_id), (code::NONE, 2));
+    assert_eq!(
+        (&response.leader, response.skip_assignment),
+        (&response.member_id, true),
+        "it leads, and has no need to"
+    );
+    assert_eq!(response.members.len(), 2);
     successor.send_sync(&[]);
     assert_eq!(successor.synced(), (code::NONE, b"first".to_vec()));
     assert_eq!(leader.heartbeat(), code::FENCED_INSTANCE_ID);

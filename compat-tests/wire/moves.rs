@@ -48,13 +48,13 @@ fn offsets(client: &mut Client, topic: &Topic, from: i64) -> Vec<i64> {
     let mut found = Vec::new();
     let mut at = from;
     loop {
-        let answer = client.fetch(topic, 0, at);
-        assert_eq!(answer.error_code, code::NONE);
+        let response = client.fetch(topic, 0, at);
+        assert_eq!(response.error_code, code::NONE);
         let read: Vec<i64> =
-            batches(&answer.records.unwrap_or_default()).iter().map(|batch| base_offset(batch)).collect();
+            batches(&response.records.unwrap_or_default()).iter().map(|batch| base_offset(batch)).collect();
         match read.last() {
             Some(last) => at = last + 1,
-            None if at >= answer.high_watermark => return found,
+            None if at >= response.high_watermark => return found,
             None => {}
         }
         found.extend(read);

@@ -28,8 +28,8 @@ fn the_log_start_moves_for_everybody() {
     }
     let first = batches(&client.fetch(&topic, 0, 4).records.expect("records"));
     assert_eq!(first.iter().map(|batch| base_offset(batch)).collect::<Vec<_>>(), [3, 6], "batches stay whole");
-    let answer = client.produce(&topic, 0, Batch::of(&["d"]).bytes());
-    assert_eq!((answer.base_offset, answer.log_start_offset), (9, 4));
+    let reply = client.produce(&topic, 0, Batch::of(&["d"]).bytes());
+    assert_eq!((reply.base_offset, reply.log_start_offset), (9, 4));
     client.call(2, &asks::delete_records(&topic, 0, -1));
     assert_eq!((client.offset_at(&topic, 0, -2).1, client.offset_at(&topic, 0, -1).1), (10, 10));
     assert_eq!(client.offset_at(&topic, 0, -3), (code::NONE, -1, -1), "nothing is left");
@@ -45,8 +45,8 @@ fn compacted_and_internal_topics_keep_their_records() {
     let both = client.topic("both", 1, &[("cleanup.policy", "compact,delete")]);
     let internal = asks::Topic { name: "__consumer_offsets".to_owned(), ..compacted.clone() };
     for (topic, expected) in [(compacted, 44), (both, code::NONE), (internal, code::INVALID_TOPIC)] {
-        let answer = client.call(2, &asks::delete_records(&topic, 0, 0)).topics[0].partitions[0].clone();
-        assert_eq!(answer.error_code, expected, "{}", topic.name);
+        let response = client.call(2, &asks::delete_records(&topic, 0, 0)).topics[0].partitions[0].clone();
+        assert_eq!(response.error_code, expected, "{}", topic.name);
     }
 }
 
@@ -110,8 +110,8 @@ fn a_reader_with_a_wrong_leader_epoch_is_refused() {
         for version in 4..=10 {
             let mut request = asks::list_offsets(&topic, 0, -1);
             request.topics[0].partitions[0].current_leader_epoch = epoch;
-            let answer = client.call(version, &request).topics[0].partitions[0].error_code;
-            assert_eq!(answer, expected, "v{version}");
+            let response = client.call(version, &request).topics[0].partitions[0].error_code;
+            assert_eq!(response, expected, "v{version}");
         }
     }
 }

@@ -112,7 +112,7 @@ fn list_offsets_0_answers_with_a_list() {
         client.write(&frame).expect("the broker reads");
         let mut end = [&error.to_be_bytes()[..], &(offsets.len() as i32).to_be_bytes()].concat();
         end.extend(offsets.iter().flat_map(|offset| offset.to_be_bytes()));
-        let answer = client.read_frame().expect("an answer");
-        assert!(answer.ends_with(&end), "{partition} at {timestamp}: {answer:?}");
+        let response = client.read_frame().expect("an answer");
+        assert!(response.ends_with(&end), "{partition} at {timestamp}: {response:?}");
     }
 }

@@ -97,8 +97,8 @@ fn produced_records_keep_the_order_of_their_connection() {
         let mut writer = client.stream().try_clone().expect("a socket");
         scope.spawn(move || std::io::Write::write_all(&mut writer, &burst).expect("the broker reads"));
         for place in 0..200 {
-            let answer = client.receive::<ProduceRequest>().responses[0].partition_responses[0].clone();
-            assert_eq!((answer.error_code, answer.base_offset), (code::NONE, place));
+            let response = client.receive::<ProduceRequest>().responses[0].partition_responses[0].clone();
+            assert_eq!((response.error_code, response.base_offset), (code::NONE, place));
         }
     });
 }
@@ -135,8 +135,8 @@ fn correlation_ids_are_given_back_as_they_came() {
         let mut frame = frame.clone();
         frame[8..12].copy_from_slice(&id.to_be_bytes());
         client.write(&frame).expect("the broker reads");
-        let answer = client.read_frame().expect("an answer");
-        assert_eq!(answer[..4], id.to_be_bytes());
+        let response = client.read_frame().expect("an answer");
+        assert_eq!(response[..4], id.to_be_bytes());
     }
 }
 

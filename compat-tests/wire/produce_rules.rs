@@ -28,9 +28,9 @@ fn check_refused(client: &mut Client, topic: &Topic, table: Vec<(&str, Option<By
     for (what, records, expected) in table {
         for acks in [-1, 1] {
             let request = asks::produce(9, topic, acks, &[(0, records.clone())]);
-            let answer = client.call(9, &request).responses[0].partition_responses[0].clone();
-            assert_eq!(answer.error_code, expected, "{what}: {:?}", answer.error_message);
-            assert_eq!((answer.base_offset, answer.log_append_time_ms), (-1, -1), "{what}");
+            let response = client.call(9, &request).responses[0].partition_responses[0].clone();
+            assert_eq!(response.error_code, expected, "{what}: {:?}", response.error_message);
+            assert_eq!((response.base_offset, response.log_append_time_ms), (-1, -1), "{what}");
         }
     }
     let end = client.offset_at(topic, 0, -1);
@@ -67,7 +67,7 @@ fn acks_are_0_1_or_all() {
             let batch = Batch::of(&["x"]).bytes();
             let request = asks::produce(version, &topic, acks, &[(0, Some(batch.clone())), (9, Some(batch))]);
             let response = client.call(version, &request);
-            let codes = response.responses[0].partition_responses.iter().map(|answer| answer.error_code);
+            let codes = response.responses[0].partition_responses.iter().map(|reply| reply.error_code);
             assert!(codes.eq([21, 21]), "v{version} acks={acks}: said of every partition");
         }
     }
@@ -80,8 +80,8 @@ fn a_timeout_of_0_counts_for_other_replicas_only() {
     let (_broker, mut client, topic) = setup(&[]);
     for (written, acks) in [(1, 1), (2, -1)] {
         let request = asks::produce(9, &topic, acks, &[(0, Some(keyed().bytes()))]).with_timeout_ms(0);
-        let answer = client.call(9, &request).responses[0].partition_responses[0].clone();
-        assert_eq!((answer.error_code, answer.base_offset), (code::NONE, written - 1), "acks={acks}");
+        let response = client.call(9, &request).responses[0].partition_responses[0].clone();
+        assert_eq!((response.error_code, response.base_offset), (code::NONE, written - 1), "acks={acks}");
         let deleted = client.call(2, &asks::delete_records(&topic, 0, written).with_timeout_ms(0));
         let deleted = &deleted.topics[0].partitions[0];
         assert_eq!((deleted.error_code, deleted.low_watermark), (code::NONE, written));
@@ -180,14 +180,14 @@ fn zstd_is_known_from_version_7_on() {
     let batch = Batch { attributes: 4, ..Batch::of(&["x"]) }.bytes();
     for version in 3..=13 {
         let request = asks::produce(version, &topic, -1, &[(0, Some(batch.clone()))]);
-        let answer = client.call(version, &request).responses[0].partition_responses[0].error_code;
-        assert_eq!(answer, if version < 7 { 76 } else { code::NONE }, "v{version}");
+        let response = client.call(version, &request).responses[0].partition_responses[0].error_code;
+        assert_eq!(response, if version < 7 { 76 } else { code::NONE }, "v{version}");
     }
 }
 
 /// Indexes of the records at fault, all of which have a message.
-fn faults(answer: &PartitionProduceResponse) -> Vec<i32> {
-    let errors = answer.record_errors.iter();
+fn faults(response: &PartitionProduceResponse) -> Vec<i32> {
+    let errors = response.record_errors.iter();
     errors.inspect(|error| assert!(error.batch_index_error_message.is_some())).map(|error| error.batch_index).collect()
 }
 
@@ -198,15 +198,15 @@ fn records_of_a_compacted_topic_have_keys() {
     batch.records[1].key = Some(b"k");
     for version in 3..=12 {
         let request = asks::produce(version, &topic, -1, &[(0, Some(batch.bytes()))]);
-        let answer = client.call(version, &request).responses[0].partition_responses[0].clone();
-        assert_eq!(answer.error_code, code::INVALID_RECORD);
+        let response = client.call(version, &request).responses[0].partition_responses[0].clone();
+        assert_eq!(response.error_code, code::INVALID_RECORD);
         let told: &[i32] = if version >= 8 { &[0, 2] } else { &[] };
-        assert_eq!((faults(&answer), answer.error_message.is_some()), (told.to_vec(), version >= 8), "v{version}");
+        assert_eq!((faults(&response), response.error_message.is_some()), (told.to_vec(), version >= 8), "v{version}");
     }
     let keyless = "Compacted topic cannot accept message without key in topic partition t-0";
-    let answer = client.produce(&topic, 0, batch.bytes());
-    let told = answer.record_errors.iter().map(|error| error.batch_index_error_message.as_deref());
-    assert!(told.eq([Some(keyless); 2]), "{answer:?}");
+    let response = client.produce(&topic, 0, batch.bytes());
+    let told = response.record_errors.iter().map(|error| error.batch_index_error_message.as_deref());
+    assert!(told.eq([Some(keyless); 2]), "{response:?}");
     check_refused(&mut client, &topic, vec![("one key is not enough", Some(batch.bytes()), code::INVALID_RECORD)]);
 }
 
@@ -217,8 +217,8 @@ fn the_refusal_of_a_whole_batch_is_left_to_the_clients_words() {
     for (batch, expected) in
         [(Batch::sized(1000).bytes(), code::MESSAGE_TOO_LARGE), (with_flipped_bit(17), code::CORRUPT_MESSAGE)]
     {
-        let answer = client.produce(&topic, 0, batch);
-        assert_eq!((answer.error_code, answer.error_message, answer.record_errors), (expected, None, vec![]));
+        let response = client.produce(&topic, 0, batch);
+        assert_eq!((response.error_code, response.error_message, response.record_errors), (expected, None, vec![]));
     }
 }
 
@@ -249,9 +249,9 @@ fn timestamps_lie_within_the_topics_bounds() {
     for (offset_ms, is_good) in [(-2 * AN_HOUR_MS, false), (2 * AN_HOUR_MS, false), (-AN_HOUR_MS / 2, true)] {
         let mut batch = Batch::of(&["now", "then", "now"]);
         batch.records[1].timestamp_delta = offset_ms;
-        let answer = client.produce(&topic, 0, batch.bytes());
+        let response = client.produce(&topic, 0, batch.bytes());
         let expected = if is_good { (code::NONE, vec![]) } else { (code::INVALID_TIMESTAMP, vec![1]) };
-        assert_eq!((answer.error_code, faults(&answer)), expected, "{offset_ms} ms from now");
+        assert_eq!((response.error_code, faults(&response)), expected, "{offset_ms} ms from now");
     }
     let timeless = client.produce(&topic, 0, Batch::at(-1, &["no timestamp"]).bytes());
     assert_eq!(timeless.error_code, code::NONE, "-1 stands for none and is always taken");
@@ -280,8 +280,8 @@ fn transactional_batches_need_a_transaction() {
         let nameless = asks::produce(version, &topic, -1, &[(0, Some(batch.clone()))]);
         let named = nameless.clone().with_transactional_id(Some(TransactionalId(text("txn"))));
         for (request, expected) in [(nameless, 53), (named, code::INVALID_PRODUCER_ID_MAPPING)] {
-            let answer = client.call(version, &request).responses[0].partition_responses[0].clone();
-            assert_eq!((answer.error_code, answer.base_offset), (expected, -1), "v{version}");
+            let response = client.call(version, &request).responses[0].partition_responses[0].clone();
+            assert_eq!((response.error_code, response.base_offset), (expected, -1), "v{version}");
         }
     }
     assert_eq!(client.offset_at(&topic, 0, -1).1, 0);

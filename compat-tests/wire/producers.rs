@@ -30,8 +30,8 @@ impl Producer {
     /// Error and offset of a batch of `count` records from `sequence` on.
     fn send(&mut self, sequence: i32, count: usize) -> (i16, i64) {
         let batch = Batch::of(&vec!["x"; count]).from(self.id, self.epoch, sequence);
-        let answer = self.client.produce(&self.topic, 0, batch.bytes());
-        (answer.error_code, answer.base_offset)
+        let response = self.client.produce(&self.topic, 0, batch.bytes());
+        (response.error_code, response.base_offset)
     }
 
     fn end(&mut self) -> i64 {
@@ -76,8 +76,8 @@ fn duplicates_are_recognised_in_every_version() {
     let batch = Batch::of(&["x", "x", "x"]).from(producer.id, 0, 0).bytes();
     for version in 3..=13 {
         let request = asks::produce(version, &producer.topic, -1, &[(0, Some(batch.clone()))]);
-        let answer = producer.client.call(version, &request).responses[0].partition_responses[0].clone();
-        assert_eq!((answer.error_code, answer.base_offset), (code::NONE, 0), "v{version}");
+        let response = producer.client.call(version, &request).responses[0].partition_responses[0].clone();
+        assert_eq!((response.error_code, response.base_offset), (code::NONE, 0), "v{version}");
     }
     assert_eq!(producer.end(), 3);
 }
@@ -208,7 +208,7 @@ fn partitions_and_producers_do_not_mix() {
     let batches = [(producer.id, 0), (other, 1)]
         .map(|(id, partition)| (partition, Some(Batch::of(&["x"]).from(id, 0, 1).bytes())));
     let response = producer.client.call(9, &asks::produce(9, &producer.topic, -1, &batches));
-    let codes = response.responses[0].partition_responses.iter().map(|answer| answer.error_code);
+    let codes = response.responses[0].partition_responses.iter().map(|reply| reply.error_code);
     assert!(codes.eq([code::NONE, code::NONE]), "two producers in one request");
     assert_eq!(producer.end(), 2);
 }

@@ -25,10 +25,10 @@ fn an_unknown_version_of_api_versions_is_told_the_known_ones() {
         // The header of a version nobody knows ends with the client id for us; the body is not looked at.
         let frame = client.frame_of(table::API_VERSIONS, version, 2, b"\xff\xff\xff\xff not a body");
         client.write(&frame).expect("the broker reads");
-        let mut answer = client.read_frame().expect("an answer");
-        answer.advance(4);
+        let mut response = client.read_frame().expect("an answer");
+        response.advance(4);
         // Version 0: error 35 and one key, 18 from 0 to 5; no throttle time, no tags.
-        assert_eq!(&answer[..], &[0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5], "v{version}");
+        assert_eq!(&response[..], &[0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5], "v{version}");
     }
     assert_eq!(client.call(3, &hello(3)).error_code, code::NONE, "the client comes down on the same connection");
 }
@@ -40,10 +40,10 @@ fn the_header_of_an_api_versions_answer_never_has_tags() {
     for version in 0..=5 {
         let frame = client.frame(version, &hello(version));
         client.write(&frame).expect("the broker reads");
-        let mut answer = client.read_frame().expect("an answer");
-        answer.advance(4);
-        assert_eq!(answer.get_i16(), code::NONE, "v{version}: the error follows the correlation id");
-        let keys = if version >= 3 { i32::from(answer.get_u8()) - 1 } else { answer.get_i32() };
+        let mut response = client.read_frame().expect("an answer");
+        response.advance(4);
+        assert_eq!(response.get_i16(), code::NONE, "v{version}: the error follows the correlation id");
+        let keys = if version >= 3 { i32::from(response.get_u8()) - 1 } else { response.get_i32() };
         assert_eq!(keys, table::advertised(false, false).count() as i32);
     }
 }
@@ -179,8 +179,8 @@ fn strings_need_not_be_utf_8() {
         let commit = OffsetCommitRequest::default().with_group_id(group_id("##")).with_topics(vec![committed]);
         let frame = not_utf_8(client.enqueue(version, &commit));
         client.write(&frame).expect("the broker reads");
-        let answer = client.receive::<OffsetCommitRequest>();
-        assert_eq!(answer.topics[0].partitions[0].error_code, code::NONE, "v{version}");
+        let response = client.receive::<OffsetCommitRequest>();
+        assert_eq!(response.topics[0].partitions[0].error_code, code::NONE, "v{version}");
         let fetch = OffsetFetchRequest::default().with_group_id(group_id("##")).with_topics(None);
         let frame = not_utf_8(client.enqueue(7, &fetch));
         client.write(&frame).expect("the broker reads");

@@ -17,9 +17,9 @@ pub struct Replica {
 
 /// Every replica of one partition, the one in use first.
 pub fn replicas(client: &mut Client, topic: &Topic, partition: i32) -> Vec<Replica> {
-    let answer = client.call(4, &DescribeLogDirsRequest::default().with_topics(None));
+    let response = client.call(4, &DescribeLogDirsRequest::default().with_topics(None));
     let mut found = Vec::new();
-    for directory in answer.results {
+    for directory in response.results {
         let path = directory.log_dir.to_string();
         let partitions = directory.topics.into_iter().filter(|found| found.name == topic.wire());
         let partitions = partitions.flat_map(|found| found.partitions).filter(|one| one.partition_index == partition);
@@ -38,8 +38,8 @@ pub fn replicas(client: &mut Client, topic: &Topic, partition: i32) -> Vec<Repli
 pub fn move_to(client: &mut Client, topic: &Topic, partition: i32, path: &str) -> i16 {
     let requested = AlterReplicaLogDirTopic::default().with_name(topic.wire()).with_partitions(vec![partition]);
     let directory = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![requested]);
-    let answer = client.call(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]));
-    answer.results[0].partitions[0].error_code
+    let response = client.call(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]));
+    response.results[0].partitions[0].error_code
 }
 
 /// Waits until the replica is in the directory at `path` and nowhere else.

@@ -84,8 +84,8 @@ impl TransactionalProducer {
             .with_v3_and_below_producer_id(ProducerId(self.id))
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let answer = self.client.call(3, &request);
-        answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        let response = self.client.call(3, &request);
+        response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     }
 
     /// Writes one record.
@@ -94,8 +94,8 @@ impl TransactionalProducer {
         let batch = Batch { attributes: TRANSACTIONAL, ..Batch::of(&[value]).from(self.id, self.epoch, sequence) };
         let request = asks::produce(self.protocol.produce, topic, -1, &[(partition, Some(batch.bytes()))]);
         let request = request.with_transactional_id(Some(transactional_id(&self.name)));
-        let answer = self.client.call(self.protocol.produce, &request);
-        let refused = answer.responses[0].partition_responses[0].error_code;
+        let response = self.client.call(self.protocol.produce, &request);
+        let refused = response.responses[0].partition_responses[0].error_code;
         self.sequences[partition as usize] += i32::from(refused == code::NONE);
         refused
     }
@@ -120,13 +120,13 @@ impl TransactionalProducer {
             .with_producer_id(ProducerId(self.id))
             .with_producer_epoch(self.epoch)
             .with_committed(committed);
-        let answer = self.client.call(self.protocol.end, &request);
-        if answer.error_code == code::NONE && self.protocol.end >= 5 {
-            self.id = answer.producer_id.0;
-            self.epoch = answer.producer_epoch;
+        let response = self.client.call(self.protocol.end, &request);
+        if response.error_code == code::NONE && self.protocol.end >= 5 {
+            self.id = response.producer_id.0;
+            self.epoch = response.producer_epoch;
             self.sequences = [0; 2];
         }
-        answer.error_code
+        response.error_code
     }
 
     /// State, epoch and number of topics, as DescribeTransactions shows them.

@@ -13,7 +13,7 @@ pub const INQUIRING_SOFTWARE: &str = "ottla";
 
 /// The largest question and the largest answer.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
-pub const ANSWER_BYTES_MAX: usize = 64 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The body of a request.
 pub fn join_request(name: &str, json: &[u8]) -> Vec<u8> {
@@ -28,22 +28,22 @@ pub fn split_request(body: &[u8]) -> Option<(&str, &[u8])> {
 
 /// What the body of a response begins with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AnswerHead {
+pub struct ResponseHead {
     pub throttle_time_ms: i32,
     pub error_code: i16,
 }
 
-impl AnswerHead {
+impl ResponseHead {
     pub fn to_bytes(self) -> Vec<u8> {
         [&self.throttle_time_ms.to_be_bytes()[..], &self.error_code.to_be_bytes()].concat()
     }
 
     /// The head of a body, and what follows it.
-    pub fn split(body: &[u8]) -> Option<(AnswerHead, &[u8])> {
+    pub fn split(body: &[u8]) -> Option<(ResponseHead, &[u8])> {
         let (throttle, rest) = body.split_first_chunk()?;
         let (code, rest) = rest.split_first_chunk()?;
         let head =
-            AnswerHead { throttle_time_ms: i32::from_be_bytes(*throttle), error_code: i16::from_be_bytes(*code) };
+            ResponseHead { throttle_time_ms: i32::from_be_bytes(*throttle), error_code: i16::from_be_bytes(*code) };
         Some((head, rest))
     }
 }
@@ -56,9 +56,9 @@ mod tests {
     fn bodies_read_back_and_short_ones_do_not() {
         assert_eq!(split_request(&join_request("clients", b"{\n}")), Some(("clients", &b"{\n}"[..])));
         assert_eq!((split_request(b"clients"), split_request(b"\xff\n{}")), (None, None));
-        let head = AnswerHead { throttle_time_ms: 300, error_code: 31 };
+        let head = ResponseHead { throttle_time_ms: 300, error_code: 31 };
         assert_eq!(head.to_bytes(), [0, 0, 1, 44, 0, 31]);
-        assert_eq!(AnswerHead::split(&[0, 0, 1, 44, 0, 31, 7]), Some((head, &[7][..])));
-        assert_eq!(AnswerHead::split(&[0; 5]), None);
+        assert_eq!(ResponseHead::split(&[0, 0, 1, 44, 0, 31, 7]), Some((head, &[7][..])));
+        assert_eq!(ResponseHead::split(&[0; 5]), None);
     }
 }

@@ -124,7 +124,7 @@ impl LoggingIn<'_> {
     }
 
     /// Answers after a pause and closes the connection, so that a client cannot try passwords quickly.
-    fn answer_and_close(&self, why: &str, response: Option<Response>) -> DispatchOutcome {
+    fn respond_and_close(&self, why: &str, response: Option<Response>) -> DispatchOutcome {
         self.refuse(why);
         let delay_ms = self.services.config.load().broker().connection_failed_authentication_delay_ms;
         let env = self.env().clone();
@@ -141,7 +141,7 @@ impl LoggingIn<'_> {
             Ok(Admitted::Question { .. }) => Err(self.refuse("unexpected admin request during SASL handshake")),
             Ok(Admitted::UnknownApiVersions { correlation_id }) => {
                 self.session.put(SaslState::Greeting { knows_versions: false });
-                Err(api_versions::answer_unknown_version(correlation_id))
+                Err(api_versions::reject_unknown_version(correlation_id))
             }
             Ok(Admitted::Call { request, body, .. }) => {
                 let services = Arc::clone(self.services);
@@ -178,7 +178,7 @@ impl LoggingIn<'_> {
         if let Some(acceptor) = &kerberos {
             names.insert(acceptor.position.min(names.len()), text(GSSAPI));
         }
-        let answer = SaslHandshakeResponse::default().with_mechanisms(names);
+        let response = SaslHandshakeResponse::default().with_mechanisms(names);
         let to = ResponseTo::from(&ctx.request);
         let wanted = request.mechanism.as_str();
         let (mechanism, session_max, exchange) =
@@ -189,15 +189,15 @@ impl LoggingIn<'_> {
                     (GSSAPI, acceptor.session_max, MechanismExchange::Kerberos(exchange))
                 }
                 (None, _) => {
-                    let answer = answer.with_error_code(ErrorCode::UnsupportedSaslMechanism.code());
+                    let response = response.with_error_code(ErrorCode::UnsupportedSaslMechanism.code());
                     return self
-                        .answer_and_close(&format!("SASL mechanism {wanted:?} is not enabled"), encode(to, answer));
+                        .respond_and_close(&format!("SASL mechanism {wanted:?} is not enabled"), encode(to, response));
                 }
             };
         let in_requests = ctx.request.version >= 1;
         let login = LoginExchange { exchange, mechanism, session_max, in_requests, renews, user: None };
         self.session.put(SaslState::Exchange(Box::new(login)));
-        encode(to, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
+        encode(to, response).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
     }
 
     fn base_exchange(&self, chosen: &EnabledMechanism) -> MechanismExchange {
@@ -217,7 +217,7 @@ impl LoggingIn<'_> {
             _ = self.env().blocking(move || acceptor.keytab.reload(&|path| std::fs::read(path))).await;
         }
         match exchange.receive(token, self.env().wall_ms()) {
-            KerberosStep::Continue(answer) => Some(SaslStep::Continue(answer)),
+            KerberosStep::Continue(response) => Some(SaslStep::Continue(response)),
             KerberosStep::Done(user) => {
                 Some(SaslStep::Done { user, is_token: false, groups: Vec::new(), answer: Vec::new(), expires_ms: None })
             }
@@ -260,12 +260,12 @@ impl LoggingIn<'_> {
         };
         let Some(step) = step else { return DispatchOutcome::Close };
         match step {
-            SaslStep::Continue(answer) => {
+            SaslStep::Continue(response) => {
                 login.renews = renews;
                 self.session.put(SaslState::Exchange(login));
-                self.answer(to, answer, Duration::ZERO)
+                self.answer(to, response, Duration::ZERO)
             }
-            SaslStep::Done { user, is_token, groups, answer, expires_ms } => {
+            SaslStep::Done { user, is_token, groups, answer: response, expires_ms } => {
                 let (principal, expires_ms) = match delegated(&user).filter(|_| is_token) {
                     Some(token) => (Principal::by_token(&token.owner), Some(token.expires_ms)),
                     None if is_token => {
@@ -289,7 +289,7 @@ impl LoggingIn<'_> {
                 if is_silent {
                     DispatchOutcome::Silent
                 } else {
-                    self.answer(to, answer, session_max.unwrap_or_default())
+                    self.answer(to, response, session_max.unwrap_or_default())
                 }
             }
             SaslStep::Refused { why, told } => {
@@ -341,22 +341,22 @@ impl LoggingIn<'_> {
             _ => refusal::refusal(request.api_key, request.version, ErrorCode::IllegalSaslState.code())
                 .and_then(|body| encode(request, Body::from_parts(vec![body]))),
         };
-        self.answer_and_close("unexpected request during SASL handshake", response)
+        self.respond_and_close("unexpected request during SASL handshake", response)
     }
 
     fn answer(&self, to: Option<ResponseTo>, token: Vec<u8>, lifetime: Duration) -> DispatchOutcome {
         let Some(to) = to else { return DispatchOutcome::Now(Response::forwarded(token.into())) };
         let lifetime_ms = if to.version > 0 { i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX) } else { 0 };
-        let answer = SaslAuthenticateResponse::default().with_auth_bytes(token.into()).with_error_message(None);
-        encode(to, answer.with_session_lifetime_ms(lifetime_ms)).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
+        let response = SaslAuthenticateResponse::default().with_auth_bytes(token.into()).with_error_message(None);
+        encode(to, response.with_session_lifetime_ms(lifetime_ms)).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
     }
 
     /// Refuses the client, and tells it why if there is a place for that.
     fn fail(&self, to: Option<ResponseTo>, why: &str, told: String) -> DispatchOutcome {
-        let answer = SaslAuthenticateResponse::default()
+        let response = SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
             .with_error_message(Some(text(&told)));
-        self.answer_and_close(why, to.and_then(|to| encode(to, answer)))
+        self.respond_and_close(why, to.and_then(|to| encode(to, response)))
     }
 }
 

@@ -277,11 +277,11 @@ impl Context {
         timeout_ms: i32,
         requested: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
-        let answer = self.services.within(timeout_ms, requested).await;
-        if let (Err(refused), Some(not_controller)) = (&answer, &self.not_controller) {
+        let response = self.services.within(timeout_ms, requested).await;
+        if let (Err(refused), Some(not_controller)) = (&response, &self.not_controller) {
             not_controller.fetch_or(refused.code == ErrorCode::NotController, Ordering::Relaxed);
         }
-        answer
+        response
     }
 
     /// True if a change of the metadata was refused with `NOT_CONTROLLER` since the last call: it had no effect, and

@@ -77,15 +77,15 @@ impl<A: Send + 'static> Verdict<A> {
     pub fn complete(self, reply: Reply<A>) -> Reply<A> {
         match (self, reply) {
             (Verdict::Allowed, reply) => reply,
-            (Verdict::Denied(answer), _) => Reply::Now(answer),
-            (Verdict::Partly(add), Reply::Now(mut answer)) => {
-                add(&mut answer);
-                Reply::Now(answer)
+            (Verdict::Denied(response), _) => Reply::Now(response),
+            (Verdict::Partly(add), Reply::Now(mut response)) => {
+                add(&mut response);
+                Reply::Now(response)
             }
-            (Verdict::Partly(add), Reply::Later(answer)) => Reply::Later(Box::pin(async move {
-                let mut answer = answer.await;
-                add(&mut answer);
-                answer
+            (Verdict::Partly(add), Reply::Later(response)) => Reply::Later(Box::pin(async move {
+                let mut response = response.await;
+                add(&mut response);
+                response
             })),
             (Verdict::Partly(_), Reply::Silent | Reply::Close) => Reply::Close,
         }
@@ -122,8 +122,8 @@ fn take_denied<T: Send + 'static, A: 'static>(
     let denied = take(list, check);
     match denied.is_empty() {
         true => Verdict::Allowed,
-        false => Verdict::Partly(Box::new(move |answer| {
-            denied.into_iter().for_each(|(element, code)| add(answer, element, code));
+        false => Verdict::Partly(Box::new(move |response| {
+            denied.into_iter().for_each(|(element, code)| add(response, element, code));
         })),
     }
 }

@@ -124,7 +124,7 @@ async fn dispatch_admitted(
             ctx.note_request();
             admin::handle(ctx, body)
         }
-        Admitted::UnknownApiVersions { correlation_id } => api_versions::answer_unknown_version(correlation_id),
+        Admitted::UnknownApiVersions { correlation_id } => api_versions::reject_unknown_version(correlation_id),
     }
 }
 
@@ -168,8 +168,8 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
         }
         Err(malformed) => malformed.to_string(),
         Ok((request, body)) => match services.metadata.peer_message(body).await {
-            Ok(answer) => {
-                return Response::with_body(ResponseTo::from(&request), Body::from_parts(vec![answer])).ok();
+            Ok(response) => {
+                return Response::with_body(ResponseTo::from(&request), Body::from_parts(vec![response])).ok();
             }
             Err(refused) => refused.to_string(),
         },
@@ -192,9 +192,9 @@ async fn forwarded(ctx: Context, api: &'static Api, frame: Bytes, body: Bytes) -
                 return Some(response);
             }
             Forwarded::NotTaken => {
-                let answer = (api.run)(ctx.clone(), body.clone()).await.response().await;
+                let reply = (api.run)(ctx.clone(), body.clone()).await.response().await;
                 if !forward::may_retry(&ctx).await {
-                    return answer;
+                    return reply;
                 }
             }
             Forwarded::Lost => return None,

@@ -130,7 +130,7 @@ impl FaultTarget {
     }
 
     /// The delay or the drop that a finished answer meets, and what changes when the table is cleared.
-    pub(crate) fn take_for_answer(&self) -> Option<(FaultEffect, watch::Receiver<()>)> {
+    pub(crate) fn take_for_response(&self) -> Option<(FaultEffect, watch::Receiver<()>)> {
         let cleared = self.faults.cleared.subscribe();
         let applies = |effect: &FaultEffect| !matches!(effect, FaultEffect::Error { .. });
         Some((self.take(applies, |_| self.error.get().is_none())?, cleared))
@@ -214,7 +214,7 @@ mod tests {
         }
         let met = [(); 4].map(|()| {
             let request = request(&faults);
-            (request.check(None).is_err(), request.take_for_answer().is_some())
+            (request.check(None).is_err(), request.take_for_response().is_some())
         });
         assert_eq!(met, [(false, true), (true, false), (false, true), (false, false)]);
     }

@@ -72,7 +72,7 @@ pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
         if let Some((node, address)) = services.metadata.active_controller() {
             let peer = services.forwarding.peer(services.metadata.connector(), address);
             match peer.call(0, &request, left).await {
-                Ok(answer) => match open(ctx, answer) {
+                Ok(reply) => match open(ctx, reply) {
                     EnvelopeContent::Response(response) => return Forwarded::Answered(response),
                     EnvelopeContent::NotController => {}
                     EnvelopeContent::Refused(code) => {
@@ -106,8 +106,8 @@ pub async fn forward_part<Q: Request>(
     let part = Context { request: head, ..ctx.clone() };
     match forward(&part, frame.freeze()).await {
         Forwarded::Answered(response) => {
-            let answer = response.without_size();
-            let parsed = header::parse_response(&answer, Q::KEY, version);
+            let reply = response.without_size();
+            let parsed = header::parse_response(&reply, Q::KEY, version);
             let (_, body) = parsed.map_err(|malformed| failed(malformed.to_string()))?;
             ottla_peer::decode::<Q>(version, body).map(Some).map_err(failed)
         }
@@ -123,8 +123,8 @@ enum EnvelopeContent {
     Refused(i16),
 }
 
-fn open(ctx: &Context, answer: EnvelopeResponse) -> EnvelopeContent {
-    match (answer.error_code, answer.response_data) {
+fn open(ctx: &Context, reply: EnvelopeResponse) -> EnvelopeContent {
+    match (reply.error_code, reply.response_data) {
         (0, Some(data)) => {
             let api_key = ctx.request.api_key;
             let version = ctx.request.version;

@@ -26,9 +26,9 @@ where
     let permissions = ctx.rights();
     let outcomes = ids.map(|id| {
         let operations = permissions.group_operations(with_operations, &id);
-        let answer = ctx.services.groups.send(&id, describe(id.clone()));
+        let response = ctx.services.groups.send(&id, describe(id.clone()));
         async move {
-            let outcome = match answer.await {
+            let outcome = match response.await {
                 _ if !is_served => Err(ErrorCode::UnsupportedVersion.into()),
                 _ if id.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
                 Ok(outcome) => outcome,

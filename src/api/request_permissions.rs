@@ -70,17 +70,17 @@ impl Context {
         let mut last: Option<(String, TopicId, Result<(), ErrorCode>)> = None;
         move |topic, id| {
             let Some(access) = &access else { return Ok(()) };
-            if let Some((known, known_id, answer)) = &last
+            if let Some((known, known_id, response)) = &last
                 && (is_follower || known == topic && *known_id == id)
             {
-                return *answer;
+                return *response;
             }
-            let answer = match is_follower {
+            let response = match is_follower {
                 true => access.cluster().map_err(|_| ErrorCode::TopicAuthorizationFailed),
                 false => access.produced_or_fetched(topic, id),
             };
-            last = Some((topic.to_owned(), id, answer));
-            answer
+            last = Some((topic.to_owned(), id, response));
+            response
         }
     }
 }

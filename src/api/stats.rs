@@ -97,8 +97,8 @@ mod tests {
         stats.answered(3, Duration::from_micros(2));
         stats.requested(-1);
         stats.requested(i16::MAX);
-        let ApiReading { requests, answers } = stats.read(3);
-        assert_eq!((requests, answers.count(), answers.micros), (2, 2, 7));
+        let ApiReading { requests, answers: responses } = stats.read(3);
+        assert_eq!((requests, responses.count(), responses.micros), (2, 2, 7));
         ErrorCode::ALL.iter().for_each(|code| stats.failed(3, *code));
         let errors = ErrorCode::ALL.iter().filter(|code| code.is_error()).map(|code| (*code, 1));
         assert!(stats.errors(3).eq(errors) && stats.errors(4).next().is_none());

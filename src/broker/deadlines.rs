@@ -34,11 +34,11 @@ pub async fn within<T>(
     change: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
     let acted_upon = async {
-        let answer = change.await;
-        if answer.is_ok() {
+        let response = change.await;
+        if response.is_ok() {
             reconciled(metadata, partitions).await;
         }
-        answer
+        response
     };
     let timed_out = Err(ErrorCode::RequestTimedOut.into());
     env.timeout(millis(timeout_ms), acted_upon).await.unwrap_or(timed_out)

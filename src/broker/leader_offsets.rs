@@ -49,7 +49,7 @@ struct KnownOffsets {
 
 struct Leader {
     client: KafkaClient,
-    is_answering: bool,
+    is_responding: bool,
 }
 
 /// The partitions of one request, by their names.
@@ -77,21 +77,21 @@ impl LeaderOffsets {
             let asks = by_leader(image, listener, wanted.iter().filter(|id| !state.is_fresh(**id, now)));
             state.begin(connector, asks)
         };
-        let answers = asks.into_iter().map(|(address, client, requested)| {
+        let responses = asks.into_iter().map(|(address, client, requested)| {
             let state = Arc::clone(&self.state);
             env.spawn(async move {
-                let answer = client.send(Destination::Any, VERSION, &request(&requested)).await;
+                let response = client.send(Destination::Any, VERSION, &request(&requested)).await;
                 let mut state = state.lock();
-                match answer {
-                    Ok(answer) => state.learn(&answer, &requested, now),
+                match response {
+                    Ok(response) => state.learn(&response, &requested, now),
                     Err(why) => tracing::debug!(%why, "high watermark request to a partition leader failed"),
                 }
                 if let Some(leader) = state.leaders.get_mut(&address) {
-                    leader.is_answering = false;
+                    leader.is_responding = false;
                 }
             })
         });
-        env.timeout(TIMEOUT, join_all(answers)).await;
+        env.timeout(TIMEOUT, join_all(responses)).await;
     }
 }
 
@@ -107,22 +107,22 @@ impl KnownOffsets {
         connector: &Connector,
         mut asks: BTreeMap<BrokerAddress, RequestedPartitions>,
     ) -> Vec<(BrokerAddress, KafkaClient, RequestedPartitions)> {
-        self.leaders.retain(|address, leader| leader.is_answering || asks.contains_key(address));
-        asks.retain(|address, _| self.leaders.get(address).is_none_or(|leader| !leader.is_answering));
+        self.leaders.retain(|address, leader| leader.is_responding || asks.contains_key(address));
+        asks.retain(|address, _| self.leaders.get(address).is_none_or(|leader| !leader.is_responding));
         let begun = asks.into_iter().map(|(address, requested)| {
             let new = || {
                 let client = KafkaClient::routed_by(address.clone(), connector.clone(), "ottla-lag");
-                Leader { client: client.with_request_timeout(RESPONSE_TIMEOUT), is_answering: true }
+                Leader { client: client.with_request_timeout(RESPONSE_TIMEOUT), is_responding: true }
             };
             let leader = self.leaders.entry(address.clone()).or_insert_with(new);
-            leader.is_answering = true;
+            leader.is_responding = true;
             (address, leader.client.clone(), requested)
         });
         begun.collect()
     }
 
-    fn learn(&mut self, answer: &ListOffsetsResponse, requested: &RequestedPartitions, at: Instant) {
-        for topic in &answer.topics {
+    fn learn(&mut self, response: &ListOffsetsResponse, requested: &RequestedPartitions, at: Instant) {
+        for topic in &response.topics {
             let name: TopicName = topic.name.as_str().into();
             for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
                 if let Some(id) = requested.get(&(Arc::clone(&name), partition.partition_index)) {

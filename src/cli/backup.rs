@@ -116,9 +116,9 @@ fn ask(mut stream: impl Read + Write, socket: &Path, order: &impl Serialize) -> 
     let mut line = serde_json::to_string(order).map_err(|e| failed(&e))?;
     line.push('\n');
     stream.write_all(line.as_bytes()).map_err(|e| failed(&e))?;
-    let mut answer = String::new();
-    BufReader::new(stream).read_line(&mut answer).map_err(|e| failed(&e))?;
-    serde_json::from_str(&answer).map_err(|_| failed(&"the broker exited before it responded"))
+    let mut response = String::new();
+    BufReader::new(stream).read_line(&mut response).map_err(|e| failed(&e))?;
+    serde_json::from_str(&response).map_err(|_| failed(&"the broker exited before it responded"))
 }
 
 /// Restore data directories from a backup.

@@ -139,19 +139,19 @@ impl EncryptionArgs {
     }
 
     async fn status(&self, client: &KafkaClient) -> Result<ExitCode, String> {
-        let Gathered { answers, silent } = client.keys().await?;
+        let Gathered { answers: responses, silent } = client.keys().await?;
         warn_of_silent(&silent);
-        let mut topics = joined(answers.iter().map(|(_, keys)| keys));
+        let mut topics = joined(responses.iter().map(|(_, keys)| keys));
         // A broker that stores a topic in plaintext does not report it.
         let described = client.describe_topics(None, false).await?;
         let described: BTreeMap<_, _> = described.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
         for topic in &mut topics {
             let replicas = described.get(&topic.name).copied().into_iter().flatten().flat_map(|it| &it.replicas);
-            let expected = replicas.filter(|id| answers.iter().any(|(node, _)| *node == id.0)).count();
+            let expected = replicas.filter(|id| responses.iter().any(|(node, _)| *node == id.0)).count();
             topic.logs_pending += expected.saturating_sub(topic.logs);
             topic.logs = topic.logs.max(expected);
         }
-        let needed = needed_root_keys(&answers);
+        let needed = needed_root_keys(&responses);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
                 "some nodes lack root key {}, which is needed to read tiered storage. On those nodes, list that key \
@@ -160,12 +160,12 @@ impl EncryptionArgs {
             ))
         });
         if self.shared.json {
-            let nodes: Vec<_> = answers.iter().map(|(node, keys)| json!({"node": node, "root": keys.root})).collect();
+            let nodes: Vec<_> = responses.iter().map(|(node, keys)| json!({"node": node, "root": keys.root})).collect();
             print_json(&json!({"nodes": nodes, "topics": topics, "needed_root_keys": needed}));
             return verdict;
         }
         let root = |keys: &NodeKeys| if keys.root.is_empty() { "none".to_owned() } else { keys.root.clone() };
-        print_table(&["NODE", "ROOT KEY"], answers.iter().map(|(node, keys)| vec![node.to_string(), root(keys)]));
+        print_table(&["NODE", "ROOT KEY"], responses.iter().map(|(node, keys)| vec![node.to_string(), root(keys)]));
         print_line("");
         if !needed.is_empty() {
             print_table(
@@ -216,9 +216,9 @@ impl NeededRootKey {
     }
 }
 
-fn needed_root_keys(answers: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
+fn needed_root_keys(responses: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
     let mut needed: BTreeMap<&str, NeededRootKey> = BTreeMap::new();
-    for (node, keys) in answers {
+    for (node, keys) in responses {
         if !keys.root.is_empty() {
             let key = needed.entry(&keys.root).or_default();
             key.tier.fingerprint.clone_from(&keys.root);
@@ -230,7 +230,7 @@ fn needed_root_keys(answers: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
                 |keys: &NodeKeys| !keys.loaded_roots.is_empty() && !keys.loaded_roots.contains(&tier.fingerprint);
             let key = needed.entry(&tier.fingerprint).or_default();
             key.tier = tier.clone();
-            key.missing_on = answers.iter().filter(|(_, keys)| lacks(keys)).map(|(node, _)| *node).collect();
+            key.missing_on = responses.iter().filter(|(_, keys)| lacks(keys)).map(|(node, _)| *node).collect();
         }
     }
     needed.into_values().collect()

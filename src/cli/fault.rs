@@ -128,16 +128,16 @@ impl FaultArgs {
         let body = body.map(|it| it.to_string());
         run_client(async |env| {
             let request = WebRequest { url: &url, authorization: None, form: body.as_deref() };
-            let answer = send_json(&env, &WebAccess { timeout: TIMEOUT, ..WebAccess::default() }, &request).await;
+            let response = send_json(&env, &WebAccess { timeout: TIMEOUT, ..WebAccess::default() }, &request).await;
             let read = |(status, body): (u16, _)| match serde_json::from_slice::<Value>(AsRef::as_ref(&body)) {
-                Ok(answer) if status != 404 => Ok((status, answer)),
+                Ok(response) if status != 404 => Ok((status, response)),
                 _ => Err(format!("unexpected response with HTTP status {status}")),
             };
-            match answer.and_then(read) {
-                Ok((200, answer)) if self.json => print_json(&answer),
-                Ok((200, answer)) => print(&answer),
-                Ok((status, answer)) => {
-                    return refuse(&printable(&cell(&answer["message"])), if status == 400 { 2 } else { 1 });
+            match response.and_then(read) {
+                Ok((200, response)) if self.json => print_json(&response),
+                Ok((200, response)) => print(&response),
+                Ok((status, response)) => {
+                    return refuse(&printable(&cell(&response["message"])), if status == 400 { 2 } else { 1 });
                 }
                 Err(why) => {
                     let advice = "Only `ottla dev` supports fault injection; specify its faults URL with --url";
@@ -186,12 +186,12 @@ fn delay_ms(text: &str) -> Result<u32, &'static str> {
 }
 
 /// Prints a leader, one fault, or the nodes and all faults.
-fn print(answer: &Value) {
-    if let Some(leader) = answer.get("leader") {
+fn print(response: &Value) {
+    if let Some(leader) = response.get("leader") {
         return print_line(format!("Node {leader} is the leader."));
     }
-    let Some((nodes, faults)) = answer["nodes"].as_array().zip(answer["faults"].as_array()) else {
-        return print_faults(std::slice::from_ref(answer));
+    let Some((nodes, faults)) = response["nodes"].as_array().zip(response["faults"].as_array()) else {
+        return print_faults(std::slice::from_ref(response));
     };
     let row = |node: &Value| {
         let state = if node["running"] == true { "running" } else { "stopped" };

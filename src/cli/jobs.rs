@@ -128,9 +128,9 @@ impl JobArgs {
         let mut line = ProgressLine::new("job", began);
         let mut known = None;
         loop {
-            let answer = client.orders(Some(id)).await;
+            let response = client.orders(Some(id)).await;
             let is_late = self.timeout.is_some_and(|limit| env.now() - began >= limit);
-            match answer.map(|mut list| list.orders.pop().map(|job| Receipt::new(list.cluster_id, job))) {
+            match response.map(|mut list| list.orders.pop().map(|job| Receipt::new(list.cluster_id, job))) {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let done = receipt.reached.len();

@@ -300,9 +300,9 @@ fn agrees(request: &str) -> Result<bool, String> {
     if !std::io::stdin().is_terminal() {
         return Err("cannot ask for confirmation without a terminal; add --force".into());
     }
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
-    Ok(answer.trim().eq_ignore_ascii_case("y"))
+    let mut response = String::new();
+    std::io::stdin().read_line(&mut response).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
+    Ok(response.trim().eq_ignore_ascii_case("y"))
 }
 
 fn print_by_resource<'a>(acls: impl Iterator<Item = &'a Acl>) {

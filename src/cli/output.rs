@@ -100,9 +100,9 @@ pub(super) fn confirm(request: &str, yes: bool) -> Result<(), String> {
     }
     // The pipe may be closed.
     let _ = write!(io::stderr(), "{request} [y/N] ");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
-    match answer.trim().to_lowercase().as_str() {
+    let mut response = String::new();
+    io::stdin().read_line(&mut response).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
+    match response.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err("cancelled; nothing was changed".into()),
     }

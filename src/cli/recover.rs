@@ -90,6 +90,6 @@ impl Recover {
 
 fn is_confirmed() -> bool {
     print_error("Are all other controllers stopped or isolated from this node? Type yes to continue:");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).is_ok() && answer.trim().eq_ignore_ascii_case("yes")
+    let mut response = String::new();
+    std::io::stdin().read_line(&mut response).is_ok() && response.trim().eq_ignore_ascii_case("yes")
 }

@@ -158,7 +158,7 @@ async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names:
     .await
     {
         Err(error) if error.lacks_facts() => return Ok(()),
-        answer => answer?,
+        response => response?,
     };
     for job in list.orders.iter().filter(|job| topics.contains(&job.topic) || topics.contains(&job.topic_id)) {
         apply_job(backup, &list.cluster_id, job)?;

@@ -173,7 +173,7 @@ impl SchemasArgs {
     }
 
     async fn act(&self, registry: &RemoteRegistry) -> Result<ExitCode, SchemasFailure> {
-        let (answer, print): (Value, fn(&Value)) = match &self.action {
+        let (response, print): (Value, fn(&Value)) = match &self.action {
             SchemasAction::List { subject: None, prefix, deleted } => {
                 (registry.subjects(prefix.as_deref(), *deleted).await?, print_list)
             }
@@ -188,7 +188,7 @@ impl SchemasArgs {
             }
             SchemasAction::Register(draft) => {
                 let schema = with_imports(registry, draft.read()?, &draft.file, true).await?;
-                (registry.register(&draft.subject, &schema).await?, |answer| print_line(facts(answer)))
+                (registry.register(&draft.subject, &schema).await?, |response| print_line(facts(response)))
             }
             SchemasAction::Check { draft, against } => {
                 let schema = with_imports(registry, draft.read()?, &draft.file, false).await?;
@@ -201,15 +201,15 @@ impl SchemasArgs {
             }
             SchemasAction::Delete(delete) => (delete.run(registry).await?, print_deletion),
             SchemasAction::Compatibility(level) => {
-                (level.run(registry).await?, |answer| print_line(plain(&answer["compatibilityLevel"])))
+                (level.run(registry).await?, |response| print_line(plain(&response["compatibilityLevel"])))
             }
         };
         if self.json {
-            print_line(shown(&answer.to_string()));
+            print_line(shown(&response.to_string()));
         } else {
-            print(&answer);
+            print(&response);
         }
-        Ok(ExitCode::from(u8::from(matches!(self.action, SchemasAction::Check { .. }) && !is_compatible(&answer))))
+        Ok(ExitCode::from(u8::from(matches!(self.action, SchemasAction::Check { .. }) && !is_compatible(&response))))
     }
 }
 

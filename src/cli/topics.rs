@@ -241,7 +241,7 @@ pub(super) struct ApiVersionsArgs {
 
 impl ApiVersionsArgs {
     pub(super) fn run(&self) -> ExitCode {
-        print_answer(&self.client, Duration::ZERO, async |connector, entry| api_versions(connector, entry).await)
+        print_response(&self.client, Duration::ZERO, async |connector, entry| api_versions(connector, entry).await)
     }
 }
 
@@ -259,7 +259,7 @@ pub(super) struct ClusterIdArgs {
 
 impl ClusterIdArgs {
     pub(super) fn run(&self) -> ExitCode {
-        print_answer(&self.client, KAFKAS_WAIT, async |_, entry| {
+        print_response(&self.client, KAFKAS_WAIT, async |_, entry| {
             let id = entry.cluster_id().await?;
             Ok(if self.json { serde_json::json!({"cluster_id": id}).to_string() } else { format!("Cluster ID: {id}") })
         })
@@ -267,7 +267,7 @@ impl ClusterIdArgs {
 }
 
 /// Asks a cluster one thing.
-fn print_answer(
+fn print_response(
     client: &ClientArgs,
     timeout: Duration,
     ask: impl AsyncFnOnce(&Connector, &Entry) -> Result<String, String>,

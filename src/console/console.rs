@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use crate::kit::forms::read_form;
 use crate::kit::frame::PageFrame;
-use crate::kit::{ConsolePage, ConsoleState, Link, MenuEntry, PageAnswer, PageFailure, PageOutcome, UPDATES, Visit};
+use crate::kit::{ConsolePage, ConsoleState, Link, MenuEntry, PageFailure, PageOutcome, PageResponse, UPDATES, Visit};
 use crate::{assets, login, pages};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::memory::FairPermit;
@@ -87,16 +87,16 @@ impl Console {
         }
         let frame = PageFrame { request: &request, caller: &caller, state: &self.state };
         match outcome.unwrap_or_else(|failure| failure_page(&request, &failure).into()) {
-            PageAnswer::Page(page) => frame.respond(*page),
-            PageAnswer::Done { to, notice } => frame.redirect(&to, &notice),
-            PageAnswer::Download { name, length, chunks } => {
+            PageResponse::Page(page) => frame.respond(*page),
+            PageResponse::Done { to, notice } => frame.redirect(&to, &notice),
+            PageResponse::Download { name, length, chunks } => {
                 let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-._".contains(c), "_");
                 let chunks = while_logged_in(caller, chunks).map(|chunk| chunk.map_err(|ended| ended.message)?);
                 let response = WebResponse::fallible_stream("application/octet-stream", chunks)
                     .with_header("content-disposition", &format!("attachment; filename=\"{name}\""));
                 length.into_iter().fold(response, |it, bytes| it.with_header("content-length", &bytes.to_string()))
             }
-            PageAnswer::Updates(updates) => {
+            PageResponse::Updates(updates) => {
                 let lines =
                     while_logged_in(caller, updates).map(|it| it.map(|it| it.line()).map_err(|ended| ended.message));
                 WebResponse::fallible_stream(UPDATES, lines).with_header("x-accel-buffering", "no")
@@ -152,8 +152,8 @@ fn log_form(request: &SiteRequest, caller: &Caller, outcome: &PageOutcome) {
     let host = caller.host();
     let page = format!("{:.1000}", Link::of_request("/", request).to_string());
     let outcome = match outcome {
-        Ok(PageAnswer::Done { notice, .. }) => format!("{notice:.1000}"),
-        Ok(PageAnswer::Page(page)) => format!("status {}", page.status()),
+        Ok(PageResponse::Done { notice, .. }) => format!("{notice:.1000}"),
+        Ok(PageResponse::Page(page)) => format!("status {}", page.status()),
         Ok(_) => "started".into(),
         Err(failure) => format!("status {}", failure.status),
     };

@@ -86,8 +86,8 @@ impl<S: Shard> Shards<S> {
         partition: PartitionIndex,
         request: A,
     ) -> BoxFuture<'static, Result<A::Answer, ErrorCode>> {
-        let answer = self.hosted(partition).map(|shard| shard.send(request.into_request()));
-        Box::pin(async move { answer?.await.map(A::answer) })
+        let response = self.hosted(partition).map(|shard| shard.send(request.into_request()));
+        Box::pin(async move { response?.await.map(A::answer) })
     }
 
     /// Sends a request to every shard on this broker; the answers are in the order of the partitions.
@@ -96,11 +96,11 @@ impl<S: Shard> Shards<S> {
         request: &A,
     ) -> BoxFuture<'static, Vec<Result<A::Answer, ErrorCode>>> {
         let hosted = self.hosted.load();
-        let answers: Vec<_> = hosted.values().map(|shard| shard.send(request.clone().into_request())).collect();
-        let typed = |answers: Vec<Result<S::Answer, ErrorCode>>| {
-            answers.into_iter().map(|answer| answer.map(A::answer)).collect::<Vec<_>>()
+        let responses: Vec<_> = hosted.values().map(|shard| shard.send(request.clone().into_request())).collect();
+        let typed = |responses: Vec<Result<S::Answer, ErrorCode>>| {
+            responses.into_iter().map(|response| response.map(A::answer)).collect::<Vec<_>>()
         };
-        Box::pin(future::join_all(answers).map(typed))
+        Box::pin(future::join_all(responses).map(typed))
     }
 
     /// Appends the marker to a partition of the topic, behind what its shard has decided. The shard then ends the
@@ -156,7 +156,7 @@ impl Coordinators {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::toy::{MemoryJournal, Toy, ToyAnswer, ToyRequest, batch, env, marker, options, put, put_in};
+    use crate::toy::{MemoryJournal, Toy, ToyRequest, ToyResponse, batch, env, marker, options, put, put_in};
 
     fn shards() -> Shards<Toy> {
         shards_of("__toys")
@@ -179,9 +179,9 @@ mod tests {
         for _ in 0..50 {
             tokio::task::yield_now().await;
         }
-        let answers = shards.send_to_all(&ToyRequest::Print).await;
-        let text = |answer: ToyAnswer| answer.map_or_else(|code| code.to_string(), Option::unwrap_or_default);
-        answers.into_iter().map(text).collect()
+        let responses = shards.send_to_all(&ToyRequest::Print).await;
+        let text = |response: ToyResponse| response.map_or_else(|code| code.to_string(), Option::unwrap_or_default);
+        responses.into_iter().map(text).collect()
     }
 
     #[tokio::test(start_paused = true)]

@@ -106,13 +106,13 @@ impl<S: Shard> HostedShard<S> {
         &self,
         message: impl FnOnce(ReplySender<A>) -> ShardMessage<S>,
     ) -> BoxFuture<'static, Result<A, ErrorCode>> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         // The code if the request is dropped: because the mailbox is full, or by an actor that ends before it answers.
         let dropped = match self.mailbox.try_send(message(reply)) {
             Err(TrySendError::Full(_)) => ErrorCode::CoordinatorNotAvailable,
             Ok(()) | Err(TrySendError::Closed(_)) => ErrorCode::NotCoordinator,
         };
-        Box::pin(async move { answer.await.unwrap_or(Err(dropped)) })
+        Box::pin(async move { response.await.unwrap_or(Err(dropped)) })
     }
 
     /// Ends the shard. It decides nothing more, and requests that still wait are answered with `NotCoordinator`.
@@ -359,7 +359,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
     /// Appends and replays the records, adopts the soft state, changes timers and parks answers; or does nothing and
     /// returns the journal's refusal.
     fn carry_out(&mut self, decision: Decision<S>) -> Result<(), ErrorCode> {
-        let Decision { records, transaction, next, answers, timers } = decision;
+        let Decision { records, transaction, next, answers: responses, timers } = decision;
         if !records.is_empty() {
             let end = self.append(&records, transaction)?;
             let base = end - records.len() as Offset;
@@ -374,10 +374,10 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             self.shard.adopt(next);
         }
         self.change_timers(timers);
-        for (id, answer) in answers {
+        for (id, response) in responses {
             // The first answer holds.
             let Some(reply) = self.replies.remove(&id) else { continue };
-            self.reply_when_committed(move |outcome| drop(reply.send(outcome.map_err(S::client_code).and(answer))));
+            self.reply_when_committed(move |outcome| drop(reply.send(outcome.map_err(S::client_code).and(response))));
         }
         Ok(())
     }
@@ -492,7 +492,7 @@ fn loses_journal(code: ErrorCode) -> bool {
 mod tests {
     use super::*;
     use crate::toy::{
-        BATCH_BYTES_MAX, COMMIT_TIMEOUT, MemoryJournal, START_MS, Toy, ToyAnswer, ToyRequest, batch, env, marker,
+        BATCH_BYTES_MAX, COMMIT_TIMEOUT, MemoryJournal, START_MS, Toy, ToyRequest, ToyResponse, batch, env, marker,
         options, put, put_in,
     };
     use ottla_records::BatchHeader;
@@ -502,8 +502,8 @@ mod tests {
         HostedShard::start(Arc::new(options(env, "__toys")), name, journal.clone())
     }
 
-    fn is_waiting(answer: &mut BoxFuture<'static, ToyAnswer>) -> bool {
-        answer.now_or_never().is_none()
+    fn is_waiting(response: &mut BoxFuture<'static, ToyResponse>) -> bool {
+        response.now_or_never().is_none()
     }
 
     /// Lets every task run until it waits; no time passes.
@@ -513,7 +513,7 @@ mod tests {
         }
     }
 
-    fn says(meaning: &str) -> ToyAnswer {
+    fn says(meaning: &str) -> ToyResponse {
         Ok(Some(meaning.to_owned()))
     }
 
@@ -768,10 +768,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_full_mailbox_refuses() {
         let shard = start(&env(), &MemoryJournal::committing());
-        let answers: Vec<_> = (0..MAILBOX_REQUESTS_MAX).map(|_| shard.send(ToyRequest::Print)).collect();
+        let responses: Vec<_> = (0..MAILBOX_REQUESTS_MAX).map(|_| shard.send(ToyRequest::Print)).collect();
         assert_eq!(shard.send(ToyRequest::Print).await, Err(ErrorCode::CoordinatorNotAvailable));
-        for answer in answers {
-            assert_eq!(answer.await, says(""));
+        for response in responses {
+            assert_eq!(response.await, says(""));
         }
     }
 }

@@ -117,8 +117,8 @@ impl<S: Shard> Decision<S> {
     }
 
     /// One answer, and nothing changes.
-    pub fn answer(id: RequestId, answer: S::Answer) -> Decision<S> {
-        Decision { answers: vec![(id, Ok(answer))], ..Decision::nothing() }
+    pub fn answer(id: RequestId, response: S::Answer) -> Decision<S> {
+        Decision { answers: vec![(id, Ok(response))], ..Decision::nothing() }
     }
 
     /// One refusal, and nothing changes.

@@ -32,7 +32,7 @@ pub trait Scripted: Shard<Record: PartialEq> {
     fn show_record(record: &Self::Record) -> String;
 
     /// Shows the answer to a request that began with `verb`.
-    fn show_answer(id: RequestId, verb: &str, answer: Result<Self::Answer, ErrorCode>) -> String;
+    fn show_response(id: RequestId, verb: &str, answer: Result<Self::Answer, ErrorCode>) -> String;
 
     /// Compares the hard state with that of a shard that was loaded from the same records.
     fn assert_same(&self, replayed: &Self);
@@ -117,9 +117,9 @@ impl<S: Scripted> Stage<S> {
         if let Some(next) = decision.next {
             self.shard.adopt(next);
         }
-        for (id, answer) in decision.answers {
+        for (id, response) in decision.answers {
             let verb = self.unanswered.remove(&id).expect("a request is answered once");
-            self.said.push(S::show_answer(id, &verb, answer));
+            self.said.push(S::show_response(id, &verb, response));
         }
         self.change_timers(decision.timers);
     }

@@ -51,7 +51,7 @@ pub enum ToyRequest {
 }
 
 /// What a toy answers, or why not.
-pub type ToyAnswer = Result<Option<String>, ErrorCode>;
+pub type ToyResponse = Result<Option<String>, ErrorCode>;
 
 impl Toy {
     /// All words as `word@offset=meaning`, then those of open transactions behind their producer.
@@ -65,13 +65,13 @@ impl Toy {
     fn change(&self, word: &str, meaning: Option<String>) -> Decision<Toy> {
         let mut waiting = self.waiting.clone();
         let told = waiting.remove(word).unwrap_or_default();
-        let answers = told.into_iter().map(|id| (id, Ok(meaning.clone()))).collect();
+        let responses = told.into_iter().map(|id| (id, Ok(meaning.clone()))).collect();
         let timers = match meaning.as_deref().and_then(lease_ms) {
             Some(until_ms) => vec![TimerChange::Set(word.to_owned(), until_ms)],
             None => vec![TimerChange::Cancel(word.to_owned())],
         };
         let records = vec![(word.to_owned(), meaning)];
-        Decision { records, transaction: None, next: Some(waiting), answers, timers }
+        Decision { records, transaction: None, next: Some(waiting), answers: responses, timers }
     }
 }
 
@@ -171,8 +171,8 @@ impl TypedRequest<Toy> for ToyRequest {
         self
     }
 
-    fn answer(answer: Option<String>) -> Option<String> {
-        answer
+    fn answer(response: Option<String>) -> Option<String> {
+        response
     }
 }
 

@@ -49,7 +49,7 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
         _ => "",
     };
     match carry_out(&cluster, action, &body).await {
-        Ok(Some(answer)) => respond(200, &answer),
+        Ok(Some(response)) => respond(200, &response),
         Ok(None) => refusal(404, &format!("unknown route; the routes are {ROUTES}")),
         Err(FaultRejection::Invalid(why)) => refusal(400, &why),
         Err(FaultRejection::Failed(why)) => refusal(503, &why),

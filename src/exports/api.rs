@@ -491,8 +491,8 @@ pub mod share {
     #[allow(deprecated)]
     pub use crate::legacy::{follow_share_connections, prune_share_state};
     pub use ottla_api::share::{
-        AcknowledgedPartitions, AcknowledgementBatch, AcknowledgementBatch as SaidBatch, ShareFetchAnswer,
-        check_partition,
+        AcknowledgedPartitions, AcknowledgementBatch, AcknowledgementBatch as SaidBatch,
+        ShareFetchReply as ShareFetchAnswer, check_partition,
     };
     pub use ottla_broker::share::{
         ByTopic, EPOCH_FINAL, EPOCH_INITIAL, HostedSharePartition, ShareConnection, ShareFetch, ShareGroups,

@@ -11,15 +11,16 @@ pub mod group {
         BeginShareDeletion, CommitOffsets, CommitPartition, CommitTopic, ConsumerGroupDescription,
         ConsumerGroupHeartbeat, ConsumerMemberDescription, DeleteGroup, DeleteOffsets, DeleteTopicOffsets,
         DescribeConsumerGroup, DescribeGroup, DescribeShareGroup, DescribeStreamsGroup, DescribedMember,
-        EndpointPartitions, FetchOffsets, FetchedOffset, FetchedTopic, GroupAnswer, GroupDescription, GroupHeartbeat,
-        GroupId, GroupRebalance, GroupRequest, GroupShard, GroupStanding, GroupState, GroupSummary, GroupTimer,
-        GroupType, InstanceId, JoinGroup, JoinRefused, Joined, JoinedMember, LeaveGroup, Leaving, Left, ListGroups,
-        ListSharedPartitions, ListedGroup, MemberAlive, MemberId, MemberLabel, MemberStillConnected, OffsetPace,
-        PacedOffset, PartitionSet, PartitionsByTopic, Protocol, ReadGroupStandings, RebalanceTrigger, SetShareOffsets,
-        ShareDeletion, ShareGroupDescription, ShareGroupHeartbeat, ShareInitialization, ShareMemberAlive,
-        ShareMemberDescription, SharedPartition, SharedPartitionsChanged, SoftGroup, StreamsGroupDescription,
-        StreamsGroupHeartbeat, StreamsMemberAlive, StreamsMemberDescription, StreamsStatus, SummarizeGroups, SyncGroup,
-        Synced, TaskId, Tasks, TopicAccess, TopicOffsetsDeleted, TopicOutcome, task_lists, tasks_of,
+        EndpointPartitions, FetchOffsets, FetchedOffset, FetchedTopic, GroupDescription, GroupHeartbeat, GroupId,
+        GroupRebalance, GroupRequest, GroupResponse as GroupAnswer, GroupShard, GroupStanding, GroupState,
+        GroupSummary, GroupTimer, GroupType, InstanceId, JoinGroup, JoinRefused, Joined, JoinedMember, LeaveGroup,
+        Leaving, Left, ListGroups, ListSharedPartitions, ListedGroup, MemberAlive, MemberId, MemberLabel,
+        MemberStillConnected, OffsetPace, PacedOffset, PartitionSet, PartitionsByTopic, Protocol, ReadGroupStandings,
+        RebalanceTrigger, SetShareOffsets, ShareDeletion, ShareGroupDescription, ShareGroupHeartbeat,
+        ShareInitialization, ShareMemberAlive, ShareMemberDescription, SharedPartition, SharedPartitionsChanged,
+        SoftGroup, StreamsGroupDescription, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsMemberDescription,
+        StreamsStatus, SummarizeGroups, SyncGroup, Synced, TaskId, Tasks, TopicAccess, TopicOffsetsDeleted,
+        TopicOutcome, task_lists, tasks_of,
     };
 
     pub mod record {
@@ -71,8 +72,9 @@ pub mod shard {
 pub mod share {
     pub use ottla_coordinator::share::{
         DeleteShareState, DeleteTopicShareState, FirstNeededOffset, InitializeShareState, ReadShareState,
-        SharePartitionKey, ShareSnapshot, ShareStateAnswer, ShareStateRecord, ShareStateRequest, ShareStateShard,
-        ShareStateSummary, ShareStateTimer, ShareUpdate, StoredShareState, SummarizeShareState, WriteShareState,
+        SharePartitionKey, ShareSnapshot, ShareStateRecord, ShareStateRequest, ShareStateResponse as ShareStateAnswer,
+        ShareStateShard, ShareStateSummary, ShareStateTimer, ShareUpdate, StoredShareState, SummarizeShareState,
+        WriteShareState,
     };
 }
 
@@ -80,9 +82,9 @@ pub mod transaction {
     pub use ottla_coordinator::transaction::{
         AddPartitions, CompleteTransaction, CountTransactions, DescribeTransaction, EPOCH_PER_TRANSACTION,
         EndTransaction, InitTransactionalId, ListTransactions, ListedTransaction, NextPrepared, PreparedTransaction,
-        SoftTransactionChange, TransactionAnswer, TransactionCounts, TransactionDescription, TransactionRecord,
-        TransactionRequest, TransactionShard, TransactionState, TransactionTimer, TransactionTopic, TransactionalId,
-        VerifyPartitions,
+        SoftTransactionChange, TransactionCounts, TransactionDescription, TransactionRecord, TransactionRequest,
+        TransactionResponse as TransactionAnswer, TransactionShard, TransactionState, TransactionTimer,
+        TransactionTopic, TransactionalId, VerifyPartitions,
     };
 
     pub mod record {

@@ -73,11 +73,11 @@ impl QuorumRequest {
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         match peer.call(VERSION, &request, timeout).await.map_err(|failed| failed.to_string()) {
-            Ok(answer) if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
+            Ok(response) if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
                 let why = "this node is not authorized by the controller: add this node's principal to super.users";
                 Err(Unreached::Refused(format!("{}: {why}", peer.address())))
             }
-            Ok(answer) => Ok(state(&answer)),
+            Ok(response) => Ok(state(&response)),
             Err(why) if ottla_peer::was_rejected(&peer) => Err(Unreached::Refused(why)),
             Err(why) => Err(Unreached::Silent(why)),
         }
@@ -113,8 +113,8 @@ impl Metadata {
 }
 
 /// The quorum in an answer, without the addresses of its nodes.
-fn state(answer: &DescribeQuorumResponse) -> Option<QuorumState> {
-    let partition = answer.topics.first()?.partitions.first().filter(|partition| partition.error_code == 0)?;
+fn state(response: &DescribeQuorumResponse) -> Option<QuorumState> {
+    let partition = response.topics.first()?.partitions.first().filter(|partition| partition.error_code == 0)?;
     let replica = |told: &ReplicaState| QuorumReplica {
         id: BrokerId(told.replica_id.0),
         directory: told.replica_directory_id.into(),

@@ -57,7 +57,7 @@ pub use controller::credentials::{ScramAlterations, ScramUpsertion};
 pub use controller::directories::DirectoryAssignment;
 pub use controller::elections::Elected;
 pub use controller::features::{FeatureUpdate, UpgradeType};
-pub use controller::heartbeats::HeartbeatAnswer;
+pub use controller::heartbeats::HeartbeatReply;
 pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
 pub use controller::job_archive::archived_up_to;
 pub use controller::jobs::{NewJob, awaited_by, has_bucket};

@@ -284,7 +284,7 @@ impl Metadata {
     /// controller.
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {
-            _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.answer_private_request(&body).await),
+            _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.handle_private_request(&body).await),
             NodeRole::Controller { quorum, .. } => Ok(quorum.answer(body).await),
             NodeRole::Observer { .. } => Err(not_controller()),
         }

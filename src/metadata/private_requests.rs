@@ -61,7 +61,7 @@ impl PrivateRequest {
 }
 
 #[derive(Serialize, Deserialize)]
-enum PrivateAnswer {
+enum PrivateResponse {
     Noted,
     Report(Box<BalancingReport>),
     /// With the end of the metadata log after the change.
@@ -93,7 +93,7 @@ impl Metadata {
     pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
         match self.send_privately(PrivateRequest::Inquiry(request)).await {
-            Ok(PrivateAnswer::Report(report)) => {
+            Ok(PrivateResponse::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
                 Ok(BalancingReport { is_gated: waiting.is_some(), resting: waiting.or(report.resting), ..*report })
@@ -105,22 +105,22 @@ impl Metadata {
 
     /// Changes a mirror. Returns once this broker's image has the change.
     pub async fn change_mirror(&self, name: &str, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
-        let answer = self.send_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
-        let PrivateAnswer::Mirror(outcome, end) = answer else { return Err(other_release()) };
+        let response = self.send_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
+        let PrivateResponse::Mirror(outcome, end) = response else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| outcome)
     }
 
     /// Changes the manifest of the tier; for each part of the change, whether it was taken. Returns once this broker's
     /// image has it.
     pub async fn change_tier(&self, change: TierChange) -> Result<Vec<bool>, ApiError> {
-        let answer = self.send_privately(PrivateRequest::Tier(change)).await?;
-        let PrivateAnswer::Tier(taken, end) = answer else { return Err(other_release()) };
+        let response = self.send_privately(PrivateRequest::Tier(change)).await?;
+        let PrivateResponse::Tier(taken, end) = response else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| taken)
     }
 
     pub(crate) async fn resign(&self, request: Resign) -> Result<(Vec<bool>, Offset), ApiError> {
         match self.send_privately(PrivateRequest::Resign(request)).await? {
-            PrivateAnswer::Resigned(resigned, end) => Ok((resigned, end)),
+            PrivateResponse::Resigned(resigned, end) => Ok((resigned, end)),
             _ => Err(other_release()),
         }
     }
@@ -141,13 +141,13 @@ impl Metadata {
     }
 
     async fn change_jobs(&self, request: JobRequest) -> Result<u32, ApiError> {
-        let answer = self.send_privately(PrivateRequest::Order(request)).await?;
-        let PrivateAnswer::Order(id, end) = answer else { return Err(other_release()) };
+        let response = self.send_privately(PrivateRequest::Order(request)).await?;
+        let PrivateResponse::Order(id, end) = response else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| id)
     }
 
     async fn change_privately(&self, request: PrivateRequest) -> Result<(), ApiError> {
-        let PrivateAnswer::Changed(end) = self.send_privately(request).await? else { return Err(other_release()) };
+        let PrivateResponse::Changed(end) = self.send_privately(request).await? else { return Err(other_release()) };
         self.receive_until(end).await
     }
 
@@ -164,17 +164,17 @@ impl Metadata {
     }
 
     /// Answers a message that begins with the mark.
-    pub(crate) fn answer_private_request<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
+    pub(crate) fn handle_private_request<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
         Box::pin(async move {
-            let answer = match decode(body) {
+            let response = match decode(body) {
                 Some(request) => self.serve_privately(request).await,
                 None => Err(other_release()),
             };
-            encode(&answer.map_err(|why| (why.code.code(), why.message)))
+            encode(&response.map_err(|why| (why.code.code(), why.message)))
         })
     }
 
-    fn send_privately(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateAnswer, ApiError>> {
+    fn send_privately(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateResponse, ApiError>> {
         Box::pin(async move {
             if self.is_active() {
                 return self.serve_privately(request).await;
@@ -189,14 +189,14 @@ impl Metadata {
                 _ => (&self.connections.private, TIMEOUT),
             };
             let peer = connection.to(&self.connector, address, &client_id);
-            let answer = peer.call_raw(PRIVATE_API, 0, encode(&request), timeout).await;
-            let answer = answer.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
-            let answer: Result<_, (i16, String)> = decode(&answer).ok_or_else(other_release)?;
-            answer.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
+            let response = peer.call_raw(PRIVATE_API, 0, encode(&request), timeout).await;
+            let response = response.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
+            let response: Result<_, (i16, String)> = decode(&response).ok_or_else(other_release)?;
+            response.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
         })
     }
 
-    async fn serve_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {
+    async fn serve_privately(&self, request: PrivateRequest) -> Result<PrivateResponse, ApiError> {
         let tasks = self.active_tasks()?;
         let env = &self.env;
         match request {
@@ -206,40 +206,40 @@ impl Metadata {
                     seen.usage.note(BrokerId(broker), usage);
                     seen.reported.insert(BrokerId(broker), env.now());
                 }
-                Ok(PrivateAnswer::Noted)
+                Ok(PrivateResponse::Noted)
             }
             PrivateRequest::Inquiry(query) => {
                 let report = tasks.balancer.answer(env, || self.image(), query).await;
-                Ok(PrivateAnswer::Report(Box::new(report.ok_or_else(not_controller)?)))
+                Ok(PrivateResponse::Report(Box::new(report.ok_or_else(not_controller)?)))
             }
             PrivateRequest::Tier(change) => {
                 let taken = tasks.requests.request(ChangeTier { change, now_ms: env.wall_ms() }).await??;
-                Ok(PrivateAnswer::Tier(taken, self.image().index.next_offset))
+                Ok(PrivateResponse::Tier(taken, self.image().index.next_offset))
             }
             PrivateRequest::Manifest(change) => {
                 tasks.requests.request(change).await??;
-                Ok(PrivateAnswer::Changed(self.image().index.next_offset))
+                Ok(PrivateResponse::Changed(self.image().index.next_offset))
             }
             PrivateRequest::ArchiveOrders(up_to) => {
                 tasks.requests.request(ArchiveJobs(up_to)).await??;
-                Ok(PrivateAnswer::Changed(self.image().index.next_offset))
+                Ok(PrivateResponse::Changed(self.image().index.next_offset))
             }
             PrivateRequest::Resign(request) => {
                 let resigned = tasks.requests.request(request).await??;
-                Ok(PrivateAnswer::Resigned(resigned, self.image().index.next_offset))
+                Ok(PrivateResponse::Resigned(resigned, self.image().index.next_offset))
             }
             PrivateRequest::Order(request) => {
                 let id = tasks.requests.request(ChangeJobs { request, now_ms: env.wall_ms() }).await??;
-                Ok(PrivateAnswer::Order(id, self.image().index.next_offset))
+                Ok(PrivateResponse::Order(id, self.image().index.next_offset))
             }
             PrivateRequest::MirrorEdit(edit) => {
                 tasks.requests.request(edit).await??;
-                Ok(PrivateAnswer::Changed(self.image().index.next_offset))
+                Ok(PrivateResponse::Changed(self.image().index.next_offset))
             }
             PrivateRequest::Mirror { name: mirror, change } => {
                 let request = ChangeMirror { mirror, change, fresh_id: env.random_uuid(), now_ms: env.wall_ms() };
                 let outcome = tasks.requests.request(request).await??;
-                Ok(PrivateAnswer::Mirror(outcome, self.image().index.next_offset))
+                Ok(PrivateResponse::Mirror(outcome, self.image().index.next_offset))
             }
         }
     }
@@ -269,7 +269,7 @@ fn other_release() -> ApiError {
 
 /// Changes a mirror. Returns once this broker's image has the change.
 pub async fn edit_mirror(metadata: &Metadata, name: &str, edit: MirrorEdit) -> Result<(), ApiError> {
-    let answer = metadata.send_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
-    let PrivateAnswer::Changed(end) = answer else { return Err(other_release()) };
+    let response = metadata.send_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
+    let PrivateResponse::Changed(end) = response else { return Err(other_release()) };
     metadata.receive_until(end).await
 }

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::controller::directories::DirectoryAssignment;
-use crate::controller::heartbeats::HeartbeatAnswer;
+use crate::controller::heartbeats::HeartbeatReply;
 use crate::controller::isr::{AlterPartition, Altered, AlteredPartition};
 use crate::controller::partitions::MutationQuota;
 use crate::controller::queue::not_controller;
@@ -62,13 +62,13 @@ impl Metadata {
     }
 
     /// Sends the controller a heartbeat of this broker.
-    pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, ApiError> {
+    pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatReply, ApiError> {
         let sent = self.env.now();
-        let answer = self.send_heartbeat(heartbeat).await;
-        if let Ok(answer) = &answer {
-            *self.last_heartbeat.lock() = Some((sent, answer.fenced));
+        let response = self.send_heartbeat(heartbeat).await;
+        if let Ok(response) = &response {
+            *self.last_heartbeat.lock() = Some((sent, response.fenced));
         }
-        answer
+        response
     }
 
     /// True if others may lead the partitions that this broker believes to lead: it is fenced, or no controller has
@@ -78,7 +78,7 @@ impl Metadata {
         last.is_some_and(|(sent, fenced)| fenced || self.env.now() > sent + session)
     }
 
-    async fn send_heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, ApiError> {
+    async fn send_heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatReply, ApiError> {
         if self.is_active() {
             return self.on_heartbeat(heartbeat, None).await;
         }
@@ -94,7 +94,7 @@ impl Metadata {
         }
         let response = self.call(&self.connections.heartbeats, 2, &request).await?;
         refused(response.error_code)?;
-        Ok(HeartbeatAnswer {
+        Ok(HeartbeatReply {
             caught_up: response.is_caught_up,
             fenced: response.is_fenced,
             shut_down: response.should_shut_down,
@@ -114,16 +114,16 @@ impl Metadata {
             .with_topics(proposals(&changes));
         let response = self.call(&self.connections.others, 3, &request).await?;
         refused(response.error_code)?;
-        let mut answers: BTreeMap<(TopicId, PartitionIndex), Altered> = BTreeMap::new();
+        let mut responses: BTreeMap<(TopicId, PartitionIndex), Altered> = BTreeMap::new();
         for topic in response.topics {
             for partition in topic.partitions {
-                answers.insert((topic.topic_id.into(), partition.partition_index), altered(&partition));
+                responses.insert((topic.topic_id.into(), partition.partition_index), altered(&partition));
             }
         }
-        let answer = |change: &AlterPartition| {
-            answers.get(&(change.topic, change.index)).cloned().unwrap_or(Err(ErrorCode::UnknownServerError))
+        let reply = |change: &AlterPartition| {
+            responses.get(&(change.topic, change.index)).cloned().unwrap_or(Err(ErrorCode::UnknownServerError))
         };
-        Ok(changes.iter().map(answer).collect())
+        Ok(changes.iter().map(reply).collect())
     }
 
     /// Reports the directories of this broker's replicas; answers in the order of `assignments`.
@@ -142,19 +142,19 @@ impl Metadata {
             .with_directories(by_directory(&assignments));
         let response = self.call(&self.connections.others, 0, &request).await?;
         refused(response.error_code)?;
-        let mut answers: BTreeMap<(TopicId, PartitionIndex), ErrorCode> = BTreeMap::new();
+        let mut responses: BTreeMap<(TopicId, PartitionIndex), ErrorCode> = BTreeMap::new();
         for topic in response.directories.into_iter().flat_map(|directory| directory.topics) {
             for partition in topic.partitions {
                 let code = ErrorCode::from_code(partition.error_code);
-                answers.insert((topic.topic_id.into(), partition.partition_index), code);
+                responses.insert((topic.topic_id.into(), partition.partition_index), code);
             }
         }
-        let answer = |assignment: &DirectoryAssignment| match answers.get(&(assignment.topic, assignment.index)) {
+        let reply = |assignment: &DirectoryAssignment| match responses.get(&(assignment.topic, assignment.index)) {
             Some(ErrorCode::None) => Ok(()),
             Some(code) => Err(*code),
             None => Err(ErrorCode::UnknownServerError),
         };
-        Ok(assignments.iter().map(answer).collect())
+        Ok(assignments.iter().map(reply).collect())
     }
 
     /// Reserves a block of producer ids for this broker.
@@ -193,11 +193,11 @@ impl Metadata {
             .with_timeout_ms(TIMEOUT.as_millis() as i32)
             .with_topics(topics.iter().map(creatable).collect());
         let response = self.call(&self.connections.others, 7, &request).await?;
-        let mut answers = Vec::with_capacity(topics.len());
+        let mut responses = Vec::with_capacity(topics.len());
         for topic in &topics {
             let result = response.topics.iter().find(|result| *result.name == *topic.name);
             let result = result.ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError));
-            answers.push(result.and_then(|result| {
+            responses.push(result.and_then(|result| {
                 let message = result.error_message.as_deref().unwrap_or_default();
                 let code = ErrorCode::from_code(result.error_code);
                 if code.is_error() {
@@ -210,10 +210,10 @@ impl Metadata {
                 Ok(CreatedTopic { id, name, partitions, replication_factor })
             }));
         }
-        for created in answers.iter().flatten() {
+        for created in responses.iter().flatten() {
             self.await_topic(created.id).await;
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Waits for a topic to be in this broker's image, for no longer than a call may take.

@@ -11,7 +11,7 @@ use crate::controller::credentials::ScramAlterations;
 use crate::controller::directories::{AssignDirectories, DirectoryAssignment};
 use crate::controller::elections::{ElectLeaders, Elected};
 use crate::controller::features::{FeatureUpdate, UpdateFeatures};
-use crate::controller::heartbeats::HeartbeatAnswer;
+use crate::controller::heartbeats::HeartbeatReply;
 use crate::controller::isr::{AlterPartition, AlterPartitions, Altered};
 use crate::controller::partition_change::Election;
 use crate::controller::partitions::{CreatePartitions, Growth, MutationQuota};
@@ -161,7 +161,7 @@ impl Metadata {
         &self,
         heartbeat: Heartbeat,
         connection: Option<u64>,
-    ) -> Result<HeartbeatAnswer, ApiError> {
+    ) -> Result<HeartbeatReply, ApiError> {
         self.active_tasks()?.heartbeat(heartbeat, connection).await
     }
 

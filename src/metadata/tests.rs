@@ -142,12 +142,12 @@ async fn what_is_answered_is_in_the_image() {
 async fn validating_changes_nothing() {
     let metadata = start(&simulated(1), &MemoryStore::new()).await;
     let before = metadata.image();
-    let answers = metadata
+    let responses = metadata
         .create_topics(vec![topic("a"), topic("a"), topic("bad/name")], true, MutationQuota::default())
         .await
         .unwrap();
     let codes: Vec<_> =
-        answers.into_iter().map(|answer| answer.map_or_else(|error| error.code, |_| ErrorCode::None)).collect();
+        responses.into_iter().map(|response| response.map_or_else(|error| error.code, |_| ErrorCode::None)).collect();
     assert_eq!(codes, [ErrorCode::None, ErrorCode::TopicAlreadyExists, ErrorCode::InvalidTopicException]);
     assert_eq!(metadata.image(), before);
 }
@@ -158,8 +158,8 @@ async fn requests_that_wait_together_share_a_round() {
     let mut changes = metadata.watch();
     changes.mark_unchanged();
     let names: Vec<String> = (0..100).map(|at| format!("t{at}")).collect();
-    let answers = join_all(names.iter().map(|name| create(&metadata, name))).await;
-    assert!(answers.iter().all(Result::is_ok));
+    let responses = join_all(names.iter().map(|name| create(&metadata, name))).await;
+    assert!(responses.iter().all(Result::is_ok));
     assert_eq!(metadata.image().topics.len(), 100);
     let image = changes.borrow_and_update().clone();
     assert_eq!(image.topics.len(), 100, "one round, one image");
@@ -226,7 +226,7 @@ fn other_broker(metadata: &Metadata, incarnation: u128) -> Registration {
     Registration { id: BrokerId(2), incarnation, log_dirs, previous_epoch: -1, ..(*metadata.registration).clone() }
 }
 
-async fn beat(metadata: &Metadata, id: i32, epoch: i64) -> HeartbeatAnswer {
+async fn beat(metadata: &Metadata, id: i32, epoch: i64) -> HeartbeatReply {
     let heartbeat = Heartbeat::of(BrokerId(id), epoch, metadata.image().index.next_offset - 1);
     metadata.on_heartbeat(heartbeat, None).await.unwrap()
 }
@@ -580,8 +580,8 @@ async fn a_failed_disk_ends_the_node_and_promises_nothing() {
     let metadata =
         joined(Metadata::start(&env, MetadataOptions { store: store.clone(), ..options(&inner) }).await.unwrap()).await;
     store.broken.store(true, Ordering::Relaxed);
-    let answer = create(&metadata, "a").await.unwrap_err();
-    assert_eq!(answer.code, ErrorCode::RequestTimedOut, "it may or may not exist");
+    let response = create(&metadata, "a").await.unwrap_err();
+    assert_eq!(response.code, ErrorCode::RequestTimedOut, "it may or may not exist");
     let reason = metadata.ended().await;
     assert!(reason.contains("the disk is gone"), "{reason}");
     assert_eq!(create(&metadata, "b").await.unwrap_err().code, ErrorCode::NotController);

@@ -125,7 +125,7 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
              failback"
                 .to_owned(),
         ),
-        answer => answer.map_err(|why| format!("cannot query the source: {}", String::from(why))),
+        response => response.map_err(|why| format!("cannot query the source: {}", String::from(why))),
     }
     .map_err(invalid)?;
     let is_chosen = |it: &TakenTopic| {

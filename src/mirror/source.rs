@@ -36,13 +36,13 @@ pub struct ViewedTopic {
 impl SourceView {
     /// Asks for these topics, or for all that the login may describe.
     pub async fn ask(source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
-        let answer = source.metadata(topics).await?;
-        let brokers = answer.brokers.iter().map(|broker| {
+        let response = source.metadata(topics).await?;
+        let brokers = response.brokers.iter().map(|broker| {
             let address = Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) };
             (broker.node_id.0, BrokerAddress { id: Some(BrokerId(broker.node_id.0)), address })
         });
-        let topics = answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), viewed(topic))));
-        let cluster_id = answer.cluster_id.as_deref().unwrap_or_default().to_owned();
+        let topics = response.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), viewed(topic))));
+        let cluster_id = response.cluster_id.as_deref().unwrap_or_default().to_owned();
         Ok(SourceView { cluster_id, brokers: brokers.collect(), topics: topics.collect() })
     }
 

@@ -99,10 +99,10 @@ impl Collector {
 
     /// The page for Prometheus: its length, and its parts.
     pub(crate) async fn render(&self) -> (usize, impl Iterator<Item = String> + use<>) {
-        let answers = self.services.groups.send_to_all(&SummarizeGroups);
+        let responses = self.services.groups.send_to_all(&SummarizeGroups);
         // A scrape does not wait for shards that are still loading.
-        let answers = self.services.env.timeout(GROUPS_TIMEOUT, answers).await.unwrap_or_default();
-        let groups: Vec<GroupSummary> = answers.into_iter().flatten().flatten().collect();
+        let responses = self.services.env.timeout(GROUPS_TIMEOUT, responses).await.unwrap_or_default();
+        let groups: Vec<GroupSummary> = responses.into_iter().flatten().flatten().collect();
         let counted = self.services.transactions.coordinator.send_to_all(&CountTransactions);
         let mut transactions = self.services.env.timeout(GROUPS_TIMEOUT, counted).await.unwrap_or_default();
         self.query_leaders(&groups).await;
@@ -223,9 +223,9 @@ impl Collector {
     }
 
     fn histograms(&self) -> String {
-        let answers = APIS.iter().map(|api| (api.name, self.services.api_stats.read(api.key).answers));
+        let responses = APIS.iter().map(|api| (api.name, self.services.api_stats.read(api.key).answers));
         let syncs = self.services.partitions.log_dirs().commit_times();
-        histogram(&table::REQUEST_DURATION, answers.filter(|(_, times)| times.count() > 0))
+        histogram(&table::REQUEST_DURATION, responses.filter(|(_, times)| times.count() > 0))
             + &histogram(&table::SYNC_DURATION, [("", syncs)].into_iter())
     }
 

@@ -29,8 +29,8 @@ pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<Group
         });
         known.collect::<Vec<_>>()
     });
-    let answers = services.env.timeout(GROUPS_TIMEOUT, join_all(requested)).await;
-    answers.unwrap_or_default().into_iter().flatten().collect()
+    let responses = services.env.timeout(GROUPS_TIMEOUT, join_all(requested)).await;
+    responses.unwrap_or_default().into_iter().flatten().collect()
 }
 
 /// Sets the metrics of deliveries.

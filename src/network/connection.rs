@@ -150,7 +150,7 @@ impl RequestReader<'_> {
             self.stats.requests.add(1);
             self.used.touch((self.shared.env.now() - self.shared.began).as_millis() as u64);
             let _loan = charge.handle_loan();
-            let answer = match (self.shared.dispatch)(Arc::clone(self.connection), frame).await {
+            let reply = match (self.shared.dispatch)(Arc::clone(self.connection), frame).await {
                 DispatchOutcome::Now(response) => PendingResponse::Now(response),
                 DispatchOutcome::Later(response) => PendingResponse::Later(response),
                 DispatchOutcome::Last(response) => {
@@ -161,7 +161,7 @@ impl RequestReader<'_> {
                 DispatchOutcome::Close => return ReadEnd::Done,
             };
             take_retained_bytes(self.connection).into_iter().for_each(|bytes| charge.lower_to(bytes));
-            self.backlog.push(PendingReply { answer, charge });
+            self.backlog.push(PendingReply { answer: reply, charge });
         }
     }
 

@@ -53,26 +53,26 @@ impl ResponseWriter<'_> {
         let mut ready = ReadyResponses::default();
         let mut closing = false;
         while !closing {
-            let Some(PendingReply { answer, charge }) = (match head.take() {
+            let Some(PendingReply { answer: reply, charge }) = (match head.take() {
                 Some(pending) => Some(pending),
                 None => self.backlog.next().await,
             }) else {
                 break;
             };
-            ready.finished_bytes = answer.finished_bytes();
-            let Some(response) = self.response(answer, &charge).await else { break };
+            ready.finished_bytes = reply.finished_bytes();
+            let Some(response) = self.response(reply, &charge).await else { break };
             ready.push(response, charge);
             while !ready.is_full() {
-                let Some(PendingReply { answer, charge }) = self.backlog.take() else { break };
-                let bytes = answer.finished_bytes();
-                match answer.ready() {
+                let Some(PendingReply { answer: reply, charge }) = self.backlog.take() else { break };
+                let bytes = reply.finished_bytes();
+                match reply.ready() {
                     Ok(Some(response)) => ready.push(response, charge),
                     Ok(None) => {
                         closing = true;
                         break;
                     }
-                    Err(answer) => {
-                        head = Some(PendingReply { answer, charge });
+                    Err(reply) => {
+                        head = Some(PendingReply { answer: reply, charge });
                         break;
                     }
                 }
@@ -91,8 +91,8 @@ impl ResponseWriter<'_> {
     }
 
     /// Waits for a response. The client chooses how long that takes, so a very large request may not hold up others.
-    async fn response(&mut self, answer: PendingResponse, charge: &Charge) -> Option<Response> {
-        let mut response = match answer {
+    async fn response(&mut self, reply: PendingResponse, charge: &Charge) -> Option<Response> {
+        let mut response = match reply {
             PendingResponse::Now(response) => return Some(response),
             PendingResponse::Later(response) if charge.bytes() <= WINDOW_BYTES_MAX && !charge.is_overdrawn() => {
                 return response.await;

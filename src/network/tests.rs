@@ -390,8 +390,8 @@ async fn a_long_pipeline_of_mixed_requests_never_stalls() {
     for request in requests.into_iter().filter(|request| *request != "silent") {
         world.parked.add_permits(usize::from(request == "park"));
         // Sooner than the idle timeout, which would wake a connection that has stalled.
-        let answer = world.env.timeout(Duration::from_secs(10), client.answer()).await.expect("an answer").unwrap();
-        assert!(if request.starts_with("big") { answer.len() == 400_000 } else { answer == request.as_bytes() });
+        let response = world.env.timeout(Duration::from_secs(10), client.answer()).await.expect("an answer").unwrap();
+        assert!(if request.starts_with("big") { response.len() == 400_000 } else { response == request.as_bytes() });
     }
 }
 

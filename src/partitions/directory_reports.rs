@@ -54,8 +54,10 @@ impl DirectoryReports {
                 tracing::debug!(%refused, count = assignments.len(), "AssignReplicasToDirs request failed, retrying");
                 assignments.iter().map(id).collect()
             }
-            Ok(answers) => {
-                for (assignment, refused) in assignments.iter().zip(&answers).filter(|(_, answer)| answer.is_err()) {
+            Ok(responses) => {
+                for (assignment, refused) in
+                    assignments.iter().zip(&responses).filter(|(_, response)| response.is_err())
+                {
                     tracing::debug!(?assignment, ?refused, "the controller rejected a replica's directory assignment");
                 }
                 // If the next image still has the wrong directory, the reconciler reports the partition again.

@@ -24,7 +24,7 @@ use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use self::messages::LeaderAnswer;
+use self::messages::LeaderResponse;
 use self::positions::{FetchPositions, FetcherPartitions};
 use self::writes::{FollowerWrite, FollowerWrites, WriteKind, WriteOutcome};
 use super::partition::Partition;
@@ -223,9 +223,9 @@ impl Fetcher {
             };
             match self.fetch(&peer).await {
                 None => self.disconnect(),
-                Some(Ok(answer)) => {
+                Some(Ok(response)) => {
                     failures = 0;
-                    self.apply_response(answer).await;
+                    self.apply_response(response).await;
                 }
                 Some(Err(failed)) => {
                     // Logged once: a leader that has died is fenced soon, and then this fetcher ends.
@@ -362,11 +362,11 @@ impl Fetcher {
         }
     }
 
-    async fn apply_response(&mut self, answer: FetchResponse) {
-        let error = ErrorCode::from_code(answer.error_code);
-        let knows = private_fields::knows_durable_ends(&answer);
-        self.positions.session.answered(error, answer.session_id, knows);
-        let fetched = messages::fetched(answer).unwrap_or_else(|code| {
+    async fn apply_response(&mut self, response: FetchResponse) {
+        let error = ErrorCode::from_code(response.error_code);
+        let knows = private_fields::knows_durable_ends(&response);
+        self.positions.session.answered(error, response.session_id, knows);
+        let fetched = messages::fetched(response).unwrap_or_else(|code| {
             tracing::debug!(leader = %self.leader, %code, "replica fetch session ended, starting a new one");
             Vec::new()
         });
@@ -383,22 +383,22 @@ impl Fetcher {
             };
             self.positions.mark_stale(id);
             let write = match part {
-                LeaderAnswer::Refused(ErrorCode::OffsetOutOfRange) => self.handle_out_of_range(partition, at).await,
-                LeaderAnswer::Refused(ErrorCode::OffsetMovedToTieredStorage) => self.skip_tier(partition, at).await,
-                LeaderAnswer::Refused(code) => Err(FetchFailure::Refused(code)),
-                LeaderAnswer::Diverging(diverging) => {
+                LeaderResponse::Refused(ErrorCode::OffsetOutOfRange) => self.handle_out_of_range(partition, at).await,
+                LeaderResponse::Refused(ErrorCode::OffsetMovedToTieredStorage) => self.skip_tier(partition, at).await,
+                LeaderResponse::Refused(code) => Err(FetchFailure::Refused(code)),
+                LeaderResponse::Diverging(diverging) => {
                     Ok(Some(truncation(partition, at, move |partition| async move {
                         partition.truncate_to_divergence(&at, diverging).await
                     })))
                 }
                 // They are fetched again when the directory has room.
-                LeaderAnswer::Records(sent) if !sent.batches.is_empty() && self.writes.is_full_for(partition) => {
+                LeaderResponse::Records(sent) if !sent.batches.is_empty() && self.writes.is_full_for(partition) => {
                     continue;
                 }
-                LeaderAnswer::Records(sent) if partition.has_missed_compacted_records(&at, &sent) => {
+                LeaderResponse::Records(sent) if partition.has_missed_compacted_records(&at, &sent) => {
                     Ok(Some(copy_again(partition, at, sent.log_start)))
                 }
-                LeaderAnswer::Records(sent) => append(partition, at, sent).map_err(FetchFailure::from),
+                LeaderResponse::Records(sent) => append(partition, at, sent).map_err(FetchFailure::from),
             };
             match write {
                 Ok(Some(write)) => writes.push(write),
@@ -518,12 +518,12 @@ impl Fetcher {
         let peer = self.peer.clone().ok_or(FetchFailure::Refused(ErrorCode::BrokerNotAvailable))?;
         let request = messages::list_offsets(self.node, partition, at.epoch, timestamp);
         let timeout = self.socket_timeout();
-        let answer = peer.call(messages::list_offsets_version(timestamp), &request, timeout).await;
-        let answer = answer.map_err(|failed| {
+        let response = peer.call(messages::list_offsets_version(timestamp), &request, timeout).await;
+        let response = response.map_err(|failed| {
             tracing::debug!(leader = %self.leader, %failed, "ListOffsets request to leader failed");
             FetchFailure::Refused(ErrorCode::NetworkException)
         })?;
-        messages::offset(answer).map_err(FetchFailure::Refused)
+        messages::offset(response).map_err(FetchFailure::Refused)
     }
 }
 

@@ -52,13 +52,13 @@ impl IsrChanges {
             return false;
         }
         let changes = partitions.iter().zip(&proposals).map(|(partition, proposal)| change(partition.id(), proposal));
-        let answers = self.metadata.alter_partitions(changes.collect()).await.unwrap_or_else(|refused| {
+        let responses = self.metadata.alter_partitions(changes.collect()).await.unwrap_or_else(|refused| {
             tracing::debug!(%refused, count = proposals.len(), "AlterPartition request failed");
             vec![Err(refused.code); proposals.len()]
         });
         let mut again = false;
-        for ((partition, proposal), answer) in partitions.iter().zip(&proposals).zip(&answers) {
-            if partition.isr_answered(proposal, answer) {
+        for ((partition, proposal), response) in partitions.iter().zip(&proposals).zip(&responses) {
+            if partition.isr_answered(proposal, response) {
                 again = true;
                 self.partitions.replication().queues.isr_changes.add(partition.id());
             }

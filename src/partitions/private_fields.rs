@@ -23,8 +23,8 @@ const REPAIR_TAG: u32 = DURABLE_ENDS_TAG + 3;
 const FULL_DIRECTORIES_TAG: u32 = DURABLE_ENDS_TAG + 4;
 
 /// The field with the producers in a leader's answer; empty without it.
-pub(super) fn producers(answer: &ListOffsetsPartitionResponse) -> Bytes {
-    answer.unknown_tagged_fields.get(&(PRODUCERS_TAG as i32)).cloned().unwrap_or_default()
+pub(super) fn producers(response: &ListOffsetsPartitionResponse) -> Bytes {
+    response.unknown_tagged_fields.get(&(PRODUCERS_TAG as i32)).cloned().unwrap_or_default()
 }
 
 /// The durable ends that a follower's request gives, in the order of its partitions; `None` without the field.

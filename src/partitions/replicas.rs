@@ -432,18 +432,18 @@ impl Replicas {
     }
 
     /// Applies the controller's answer to a proposal.
-    pub fn answered(&mut self, proposal: &IsrProposal, answer: &Altered) -> ProposalOutcome {
+    pub fn answered(&mut self, proposal: &IsrProposal, response: &Altered) -> ProposalOutcome {
         if self.proposed.as_ref() != Some(proposal) {
             return ProposalOutcome::Outdated;
         }
-        match answer {
-            Ok(answer) if answer.leader_epoch != self.epoch || answer.partition_epoch < self.partition_epoch => {
+        match response {
+            Ok(response) if response.leader_epoch != self.epoch || response.partition_epoch < self.partition_epoch => {
                 ProposalOutcome::Unknown
             }
-            Ok(answer) => {
-                self.partition_epoch = answer.partition_epoch;
-                self.isr.clone_from(&answer.isr);
-                self.recovering = answer.recovering;
+            Ok(response) => {
+                self.partition_epoch = response.partition_epoch;
+                self.isr.clone_from(&response.isr);
+                self.recovering = response.recovering;
                 self.proposed = None;
                 ProposalOutcome::Adopted
             }

@@ -154,14 +154,14 @@ impl TestCluster {
         let proposal = self.partition(leader).isr_proposal().unwrap();
         self.registration.isr = proposal.isr.iter().map(|(id, _)| *id).collect();
         self.registration.partition_epoch += 1;
-        let answer = AlteredPartition {
+        let response = AlteredPartition {
             leader: Some(BrokerId(leader)),
             leader_epoch: proposal.leader_epoch,
             isr: self.registration.isr.clone(),
             recovering: false,
             partition_epoch: self.registration.partition_epoch,
         };
-        assert!(!self.partition(leader).isr_answered(&proposal, &Ok(answer)));
+        assert!(!self.partition(leader).isr_answered(&proposal, &Ok(response)));
     }
 
     /// The power of a broker fails, and it starts again.

@@ -208,8 +208,8 @@ impl Peer {
         deadline: Duration,
     ) -> Result<Q::Response, PeerFailed> {
         let body = encode(version, request).map_err(PeerFailed::NotSent)?;
-        let answer = self.call_raw(Q::KEY, version, body, deadline).await?;
-        decode::<Q>(version, answer).map_err(|why| {
+        let response = self.call_raw(Q::KEY, version, body, deadline).await?;
+        decode::<Q>(version, response).map_err(|why| {
             PeerFailed::Unanswered(format!("{}: cannot decode the response for API {}: {why}", self.address, Q::KEY))
         })
     }
@@ -218,9 +218,15 @@ impl Peer {
     pub fn post<Q: Request>(&self, version: i16, request: &Q, deadline: Duration) {
         let Ok(body) = encode(version, request) else { return };
         let deadline = self.env.now() + deadline;
-        let answer = oneshot::channel().0;
-        let _ =
-            self.calls.try_send(QueuedRequest { api_key: Q::KEY, version, body, deadline, answer, is_posted: true });
+        let response = oneshot::channel().0;
+        let _ = self.calls.try_send(QueuedRequest {
+            api_key: Q::KEY,
+            version,
+            body,
+            deadline,
+            answer: response,
+            is_posted: true,
+        });
     }
 
     /// Sends a body that is already encoded, and gives the body of the answer. The answer was not walked.
@@ -232,9 +238,9 @@ impl Peer {
         deadline: Duration,
     ) -> Result<Bytes, PeerFailed> {
         let ended = || PeerFailed::NotSent(format!("{}: this node is shutting down", self.address));
-        let (answer, answered) = oneshot::channel();
+        let (response, answered) = oneshot::channel();
         let deadline = self.env.now() + deadline;
-        let call = QueuedRequest { api_key, version, body, deadline, answer, is_posted: false };
+        let call = QueuedRequest { api_key, version, body, deadline, answer: response, is_posted: false };
         let sent = tokio::select! {
             biased;
             sent = self.calls.send(call) => sent,
@@ -243,7 +249,7 @@ impl Peer {
         sent.map_err(|_| ended())?;
         tokio::select! {
             biased;
-            answer = answered => answer.map_err(|_| ended())?,
+            response = answered => response.map_err(|_| ended())?,
             () = self.env.sleep_until(deadline) => Err(timed_out(&self.address, PeerFailed::Unanswered)),
         }
     }
@@ -403,9 +409,9 @@ impl PeerConnection {
     }
 
     fn send(&mut self, call: QueuedRequest, outgoing: &mut BytesMut, in_flight: &mut VecDeque<InFlight>) {
-        let QueuedRequest { api_key, version, body, deadline, answer, is_posted } = call;
-        if deadline <= self.connector.env.now() || (answer.is_closed() && !is_posted) {
-            let _ = answer.send(Err(timed_out(&self.address, PeerFailed::NotSent)));
+        let QueuedRequest { api_key, version, body, deadline, answer: response, is_posted } = call;
+        if deadline <= self.connector.env.now() || (response.is_closed() && !is_posted) {
+            let _ = response.send(Err(timed_out(&self.address, PeerFailed::NotSent)));
             return;
         }
         self.next_id = self.next_id.wrapping_add(1);
@@ -418,11 +424,11 @@ impl PeerConnection {
         let Ok(size) = i32::try_from(outgoing.len() - start - SIZE_BYTES) else {
             outgoing.truncate(start);
             let why = format!("{}: a request of {} bytes is too large", self.address, body.len());
-            let _ = answer.send(Err(PeerFailed::NotSent(why)));
+            let _ = response.send(Err(PeerFailed::NotSent(why)));
             return;
         };
         outgoing[start..start + SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-        in_flight.push_back(InFlight { correlation_id, api_key, version, deadline, answer });
+        in_flight.push_back(InFlight { correlation_id, api_key, version, deadline, answer: response });
     }
 }
 
@@ -482,7 +488,7 @@ mod tests {
     }
 
     impl Node {
-        async fn start(answer: fn(&RequestHead, &Bytes) -> Option<Bytes>) -> Node {
+        async fn start(response: fn(&RequestHead, &Bytes) -> Option<Bytes>) -> Node {
             let network = MemoryNetwork::new();
             let env = Env::simulated(1, 0, network.host("server"));
             let listener = env.net().bind("", 1).await.unwrap();
@@ -493,7 +499,7 @@ mod tests {
                 loop {
                     let (stream, _) = listener.accept().await.unwrap();
                     count.fetch_add(1, Ordering::Relaxed);
-                    spawner.spawn(serve(stream, answer));
+                    spawner.spawn(serve(stream, response));
                 }
             });
             Node { network, env, connections }
@@ -509,12 +515,12 @@ mod tests {
         }
     }
 
-    async fn serve(mut stream: Box<dyn Duplex>, answer: fn(&RequestHead, &Bytes) -> Option<Bytes>) {
+    async fn serve(mut stream: Box<dyn Duplex>, response: fn(&RequestHead, &Bytes) -> Option<Bytes>) {
         let mut incoming = FrameBuffer::new();
         while stream.read_buf(&mut incoming.room(1000)).await.is_ok_and(|count| count > 0) {
             while let Some(frame) = incoming.take(1 << 20).unwrap() {
                 let (head, body) = header::parse(&frame).unwrap();
-                let Some(body) = answer(&head, &body) else { continue };
+                let Some(body) = response(&head, &body) else { continue };
                 let mut out = BytesMut::new();
                 header::put_response(&mut out, head.api_key, head.version, head.correlation_id);
                 let size = (out.len() + body.len()) as i32;
@@ -538,8 +544,8 @@ mod tests {
         let peer = node.peer();
         assert_eq!(node.connections(), 0, "nothing was called");
         let calls = (0..200u8).map(|n| peer.call_raw(PRIVATE_API, 0, Bytes::from(vec![n; 1 + n as usize]), DEADLINE));
-        for (n, answer) in futures_util::future::join_all(calls).await.into_iter().enumerate() {
-            assert_eq!(answer.unwrap(), vec![n as u8; 1 + n]);
+        for (n, response) in futures_util::future::join_all(calls).await.into_iter().enumerate() {
+            assert_eq!(response.unwrap(), vec![n as u8; 1 + n]);
         }
         assert_eq!(node.connections(), 1);
     }
@@ -559,8 +565,8 @@ mod tests {
         })
         .await;
         let peer = node.peer();
-        let answer = peer.call(3, &ApiVersionsRequest::default(), DEADLINE).await.unwrap();
-        assert_eq!(answer.throttle_time_ms, 7);
+        let response = peer.call(3, &ApiVersionsRequest::default(), DEADLINE).await.unwrap();
+        assert_eq!(response.throttle_time_ms, 7);
         let failed = peer.call(0, &ApiVersionsRequest::default(), DEADLINE).await.unwrap_err();
         assert!(may_take_effect(&failed) && failed.to_string().contains("array length exceeds"), "{failed}");
         let failed = peer.call(-1, &BrokerHeartbeatRequest::default(), DEADLINE).await.unwrap_err();

@@ -26,7 +26,7 @@ const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 1;
 
 /// The largest answer during a login (`sasl.server.max.receive.size`).
-const ANSWER_BYTES_MAX: usize = 512 * 1024;
+const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 
 /// Logs in on `stream`; returns how long the login counts, if the other side has a limit. The error says why it failed.
 pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credentials) -> io::Result<Option<Duration>> {
@@ -114,9 +114,9 @@ impl LoginConnection<'_> {
 
     async fn shake_hands(&mut self, mechanism: &'static str) -> io::Result<()> {
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
-        let answer = self.call(HANDSHAKE_VERSION, &request).await?;
-        if answer.error_code != 0 {
-            let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
+        let response = self.call(HANDSHAKE_VERSION, &request).await?;
+        if response.error_code != 0 {
+            let offered: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
             return Err(refused(format!(
                 "the server has not enabled {mechanism}; enabled mechanisms: {}",
                 offered.join(", ")
@@ -128,12 +128,12 @@ impl LoginConnection<'_> {
     /// Sends a token and returns the one in the answer.
     async fn token(&mut self, token: Vec<u8>) -> io::Result<Bytes> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
-        let answer = self.call(AUTHENTICATE_VERSION, &request).await?;
-        if answer.error_code != 0 {
-            return Err(refused(answer.error_message.as_deref().unwrap_or("no reason was given")));
+        let response = self.call(AUTHENTICATE_VERSION, &request).await?;
+        if response.error_code != 0 {
+            return Err(refused(response.error_message.as_deref().unwrap_or("no reason was given")));
         }
-        self.session_ms = answer.session_lifetime_ms;
-        Ok(answer.auth_bytes)
+        self.session_ms = response.session_lifetime_ms;
+        Ok(response.auth_bytes)
     }
 
     async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> io::Result<Q::Response> {
@@ -156,7 +156,7 @@ impl LoginConnection<'_> {
         let mut incoming = FrameBuffer::new();
         loop {
             if let Some(frame) =
-                incoming.take(ANSWER_BYTES_MAX).map_err(|refused| malformed(invalid_response(refused)))?
+                incoming.take(RESPONSE_BYTES_MAX).map_err(|refused| malformed(invalid_response(refused)))?
             {
                 let parsed = header::parse_response(&frame, Q::KEY, version);
                 let (_, body) = parsed.map_err(|why| malformed(why.to_string()))?;

@@ -96,8 +96,8 @@ pub async fn send_json_as(
     request: &WebRequest<'_>,
 ) -> Result<(u16, Bytes), String> {
     let exchange = Exchange { env, access, request, method, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
-    let answer = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
-    Ok((answer.status().as_u16(), answer.into_body()))
+    let response = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
+    Ok((response.status().as_u16(), response.into_body()))
 }
 
 /// As [`send_json_as`], but only to the server of the URL: it uses no proxy, and returns a redirect as a response. A
@@ -137,10 +137,10 @@ impl Exchange<'_> {
         Box::pin(async move {
             let mut target = WebTarget::of(self.request.url)?;
             for _ in 0..=REDIRECTS_MAX {
-                let answer = self.by_any_way(&target).await?;
-                let location = answer.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
-                let Some(location) = location.filter(|_| answer.status().is_redirection()) else {
-                    return Ok(answer);
+                let response = self.by_any_way(&target).await?;
+                let location = response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+                let Some(location) = location.filter(|_| response.status().is_redirection()) else {
+                    return Ok(response);
                 };
                 let next = WebTarget::of(&target.joined(location))?;
                 let is_private =
@@ -158,20 +158,20 @@ impl Exchange<'_> {
         let Some(proxy) = self.access.java.proxy_for(target.scheme(), &target.host) else {
             return self.in_time(target, None).await;
         };
-        let answer = self.in_time(target, Some(&proxy)).await;
-        let is_good = |answer: &Response<Bytes>| answer.status().is_success() || answer.status().is_redirection();
+        let response = self.in_time(target, Some(&proxy)).await;
+        let is_good = |response: &Response<Bytes>| response.status().is_success() || response.status().is_redirection();
         if proxy.is_optional
-            && !answer.as_ref().is_ok_and(is_good)
+            && !response.as_ref().is_ok_and(is_good)
             && let Ok(direct) = self.in_time(target, None).await
         {
             return Ok(direct);
         }
-        answer.map_err(|failure| WebFailure { why: format!("proxy error: {}", failure.why), ..failure })
+        response.map_err(|failure| WebFailure { why: format!("proxy error: {}", failure.why), ..failure })
     }
 
     async fn in_time(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
-        let answer = self.env.timeout(self.access.timeout, self.once(target, proxy)).await;
-        answer.unwrap_or_else(|| Err(passing("request timed out")))
+        let response = self.env.timeout(self.access.timeout, self.once(target, proxy)).await;
+        response.unwrap_or_else(|| Err(passing("request timed out")))
     }
 
     async fn once(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
@@ -261,12 +261,12 @@ impl Exchange<'_> {
         target: &WebTarget,
     ) -> Result<Box<dyn Duplex>, WebFailure> {
         let address = format!("{}:{}", target.uri.host().unwrap_or_default(), target.port);
-        let answer =
+        let response =
             self.ask(stream, request.method(Method::CONNECT).uri(&address).header(header::HOST, &address), "").await?;
-        if !answer.status().is_success() {
-            return Err(refusal(answer.status(), ""));
+        if !response.status().is_success() {
+            return Err(refusal(response.status(), ""));
         }
-        let tunnel = hyper::upgrade::on(answer).await.map_err(passing)?;
+        let tunnel = hyper::upgrade::on(response).await.map_err(passing)?;
         let parts = tunnel.downcast::<TokioIo<Box<dyn Duplex>>>().map_err(|_| lasting("cannot open a tunnel"))?;
         Ok(parts.io.into_inner())
     }
@@ -289,15 +289,15 @@ impl Exchange<'_> {
 }
 
 /// The body of an answer that is a success.
-fn judged(answer: Response<Bytes>) -> Result<Bytes, WebFailure> {
-    if answer.status().is_success() {
-        return Ok(answer.into_body());
+fn judged(response: Response<Bytes>) -> Result<Bytes, WebFailure> {
+    if response.status().is_success() {
+        return Ok(response.into_body());
     }
     // OAuth and Kubernetes give their reasons in these fields.
-    let json: serde_json::Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+    let json: serde_json::Value = serde_json::from_slice(response.body()).unwrap_or_default();
     let reason = ["error", "message"].iter().find_map(|field| json[field].as_str());
     let reason = reason.map(|reason| format!(": {:?}", reason.chars().take(300).collect::<String>()));
-    Err(refusal(answer.status(), &reason.unwrap_or_default()))
+    Err(refusal(response.status(), &reason.unwrap_or_default()))
 }
 
 fn refusal(status: StatusCode, reason: &str) -> WebFailure {

@@ -82,8 +82,8 @@ impl RegistryCall {
 
 impl<T> RegistryDecision<T> {
     /// An answer that changes nothing.
-    pub(crate) fn only(answer: T) -> RegistryDecision<T> {
-        RegistryDecision { records: Vec::new(), answer }
+    pub(crate) fn only(response: T) -> RegistryDecision<T> {
+        RegistryDecision { records: Vec::new(), answer: response }
     }
 }
 

@@ -87,10 +87,10 @@ pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided 
     check_writable(state, scope)?;
     let config: ScopeConfig = serde_json::from_value(fields.into()).expect("each field was read alone");
     state.check_room(call.rights.owner(), 0, (scope.len() + json_bytes(&config), config.overhead_bytes()))?;
-    let mut answer = fields_of(&config);
-    answer.remove(LEVEL_NAMES.1).map(|level| answer.insert(LEVEL_NAMES.0.into(), level));
+    let mut response = fields_of(&config);
+    response.remove(LEVEL_NAMES.1).map(|level| response.insert(LEVEL_NAMES.0.into(), level));
     let record = RegistryKey::Config(scope.clone()).with(&RegistryValue::Config(config.into()));
-    Ok(RegistryDecision { records: vec![record], answer: json(&answer) })
+    Ok(RegistryDecision { records: vec![record], answer: json(&response) })
 }
 
 pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decided {

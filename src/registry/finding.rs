@@ -139,8 +139,8 @@ impl SchemaRegistry {
             permissions.demand(Operation::Write, &target)?;
             let decision = sent.register(&SubjectView::new(state, &target), worker)?;
             warnings.log(&decision);
-            let RegistryDecision { records, answer } = decision;
-            Ok(RegistryDecision { records, answer: FoundSchema::of(state, &answer)? })
+            let RegistryDecision { records, answer: response } = decision;
+            Ok(RegistryDecision { records, answer: FoundSchema::of(state, &response)? })
         };
         self.write_if_new(decide).await
     }

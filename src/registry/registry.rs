@@ -145,7 +145,7 @@ impl SchemaRegistry {
     pub(crate) async fn read<T, F>(
         &self,
         freshness: Freshness,
-        answer: impl Fn(Arc<RegistryState>) -> F,
+        response: impl Fn(Arc<RegistryState>) -> F,
     ) -> Result<T, WebError>
     where
         F: Future<Output = Result<T, WebError>>,
@@ -153,14 +153,14 @@ impl SchemaRegistry {
         if freshness == Freshness::Preferred
             && let Some(state) = self.caught_up_soon().await
         {
-            return answer(state).await;
+            return response(state).await;
         }
         if let Some(state) = self.0.follower.loaded().filter(|_| freshness != Freshness::Needed)
-            && let Ok(known) = answer(state).await
+            && let Ok(known) = response(state).await
         {
             return Ok(known);
         }
-        answer(self.caught_up().await?).await
+        response(self.caught_up().await?).await
     }
 
     /// Answers a request once its records are committed.

@@ -181,7 +181,7 @@ impl SchemaRegistry {
 
     async fn handle(&self, handling: Handling, call: RegistryCall) -> Result<Vec<u8>, WebError> {
         let (freshness, reading) = match handling {
-            Fixed(answer) => return Ok(json(&answer(&self.0.follower.parts.cluster_id))),
+            Fixed(response) => return Ok(json(&response(&self.0.follower.parts.cluster_id))),
             Change(decide) => {
                 return self.write(move |state: &RegistryState, _: &mut SchemaWorker| decide(&call, state)).await;
             }
@@ -190,14 +190,14 @@ impl SchemaRegistry {
         };
         let is_quick = matches!(handling, Quick(..)) && call.format().is_none();
         let call = &Arc::new(call);
-        let answer = |state: Arc<RegistryState>| async move {
+        let response = |state: Arc<RegistryState>| async move {
             if is_quick {
                 return reading(call, &state, &mut self.worker());
             }
             let call = Arc::clone(call);
             self.work(move |worker| reading(&call, &state, worker)).await
         };
-        self.read(freshness, answer).await
+        self.read(freshness, response).await
     }
 
     /// A page of schemas can have 64 MiB.
@@ -253,8 +253,8 @@ fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
         };
         let decision = sent.register(&SubjectView::new(state, &call.target(state)?), worker)?;
         warnings.log(&decision);
-        let RegistryDecision { records, answer } = decision;
-        let mut entry = SchemaEntry::asked(&call, state, worker, &answer)?;
+        let RegistryDecision { records, answer: response } = decision;
+        let mut entry = SchemaEntry::asked(&call, state, worker, &response)?;
         entry.subject = None;
         entry.ts = None;
         entry.deleted = None;
@@ -301,7 +301,7 @@ fn scope(cluster_id: &str) -> serde_json::Value {
 
 /// Answers `METHOD /path?query` from a state, and applies its records to it; for scripts.
 #[cfg(test)]
-pub(crate) fn answer_at_once(
+pub(crate) fn respond_at_once(
     state: &RegistryState,
     worker: &mut SchemaWorker,
     (method, target, body): (&str, &str, &str),
@@ -313,7 +313,7 @@ pub(crate) fn answer_at_once(
     let mut call = call_of(found, parameters, (context, ottla_web::WebQuery::parse(query)), SubjectPermissions(None));
     call.body = body.to_owned().into();
     match found.handler.1 {
-        Fixed(answer) => Ok(RegistryDecision::only(json(&answer("cluster")))),
+        Fixed(response) => Ok(RegistryDecision::only(json(&response("cluster")))),
         Quick(_, reading) | Slow(_, reading) => reading(&call, state, worker).map(RegistryDecision::only),
         Change(decide) => decide(&call, state),
         Register => registration(call)(state, worker),

@@ -54,9 +54,9 @@ impl SchemaRegistry {
 impl RegistrySnapshot {
     /// The answer of the route `GET /path?query`, where the query names no `format`.
     pub fn get<T: DeserializeOwned>(&self, path: &[&str], query: &str) -> Result<T, WebError> {
-        let (call, answer) = reading_route(path, query, self.rights.clone())?;
+        let (call, response) = reading_route(path, query, self.rights.clone())?;
         call.demand()?;
-        let body = answer(&call, &self.state, &mut self.registry.worker())?;
+        let body = response(&call, &self.state, &mut self.registry.worker())?;
         serde_json::from_slice(&body).map_err(|why| WebError::new(500, why.to_string()))
     }
 

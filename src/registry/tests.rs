@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::record::RawRecord;
-use crate::routes::answer_at_once;
+use crate::routes::respond_at_once;
 use crate::scope::RegistrySettings;
 use crate::state::RegistryState;
 use crate::worker::SchemaWorker;
@@ -57,12 +57,12 @@ impl RegistryStage {
     }
 
     fn request(&mut self, request: (&str, &str, &str)) -> Vec<String> {
-        let decision = match answer_at_once(&self.state, &mut self.worker, request) {
+        let decision = match respond_at_once(&self.state, &mut self.worker, request) {
             Ok(decision) => decision,
             Err(refused) => return vec![format!("{} {}", refused.code, refused.message)],
         };
-        let answer = Some(String::from_utf8(decision.answer).unwrap()).filter(|answer| !answer.is_empty());
-        let mut lines = vec![answer.unwrap_or("204".into())];
+        let response = Some(String::from_utf8(decision.answer).unwrap()).filter(|response| !response.is_empty());
+        let mut lines = vec![response.unwrap_or("204".into())];
         for record in decision.records {
             let value = record.value.as_deref().map_or("tombstone".into(), String::from_utf8_lossy);
             lines.push(format!("+ {} {value}", String::from_utf8_lossy(&record.key)));

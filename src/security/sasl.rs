@@ -123,9 +123,9 @@ impl SaslExchange {
                 Err(why) => SaslStep::Refused { told: Some(why.clone()), why },
             },
             SaslExchange::Scram(server) => match server.receive(token, credential) {
-                Ok(ScramStep::Challenge(answer)) => SaslStep::Continue(answer),
-                Ok(ScramStep::Done { user: ScramUser { name: user, is_token }, answer }) => {
-                    SaslStep::Done { user, is_token, groups: Vec::new(), answer, expires_ms: None }
+                Ok(ScramStep::Challenge(response)) => SaslStep::Continue(response),
+                Ok(ScramStep::Done { user: ScramUser { name: user, is_token }, answer: response }) => {
+                    SaslStep::Done { user, is_token, groups: Vec::new(), answer: response, expires_ms: None }
                 }
                 Err(scram::ScramRefusal(why)) => SaslStep::Refused { why: why.to_owned(), told: None },
             },
@@ -133,7 +133,7 @@ impl SaslExchange {
                 SaslStep::Refused { why: "token validation is not configured".into(), told: None }
             }
             SaslExchange::OAuthBearer(Some(server)) => match server.receive(token, now_ms) {
-                BearerStep::Continue(answer) => SaslStep::Continue(answer),
+                BearerStep::Continue(response) => SaslStep::Continue(response),
                 BearerStep::Done(TokenHolder { user, groups, expires_ms }) => {
                     SaslStep::Done { user, is_token: false, groups, answer: Vec::new(), expires_ms: Some(expires_ms) }
                 }

@@ -234,15 +234,15 @@ impl ScramServer {
         let credential = credential(&user)
             .unwrap_or_else(|| ScramCredential::of_unknown_user(self.mechanism, &user.name, &self.disguise));
         let salt = BASE64.encode(&credential.salt);
-        let answer = format!("r={client_nonce}{},s={salt},i={}", self.nonce, credential.iterations);
+        let response = format!("r={client_nonce}{},s={salt},i={}", self.nonce, credential.iterations);
         self.sent = Some(FirstMessages {
             user,
-            signed: format!("{bare},{answer},"),
+            signed: format!("{bare},{response},"),
             client_nonce: client_nonce.to_owned(),
             head: text[..text.len() - bare.len()].to_owned(),
             credential,
         });
-        Ok(ScramStep::Challenge(answer.into_bytes()))
+        Ok(ScramStep::Challenge(response.into_bytes()))
     }
 
     fn last(&self, text: &str, sent: &FirstMessages) -> Result<ScramStep, ScramRefusal> {
@@ -270,8 +270,8 @@ impl ScramServer {
         if !same_secret(&self.mechanism.hash(&client_key), &stored_key.0) {
             return Err(ScramRefusal(super::sasl::WRONG_SCRAM_CREDENTIALS));
         }
-        let answer = format!("v={}", BASE64.encode(self.mechanism.sign(&server_key.0, signed.as_bytes())));
-        Ok(ScramStep::Done { user: sent.user.clone(), answer: answer.into_bytes() })
+        let response = format!("v={}", BASE64.encode(self.mechanism.sign(&server_key.0, signed.as_bytes())));
+        Ok(ScramStep::Done { user: sent.user.clone(), answer: response.into_bytes() })
     }
 }
 
@@ -297,10 +297,10 @@ impl ScramClient {
     }
 
     /// The last message, from the answer to the first.
-    pub fn last(&mut self, answer: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn last(&mut self, response: &[u8]) -> Result<Vec<u8>, String> {
         let malformed = || "the server's first SCRAM message is malformed".to_owned();
-        let answer = std::str::from_utf8(answer).map_err(|_| malformed())?;
-        let field = |name: &str| answer.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(malformed);
+        let response = std::str::from_utf8(response).map_err(|_| malformed())?;
+        let field = |name: &str| response.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(malformed);
         let nonce = field("r=")?;
         let salt = BASE64.decode(field("s=")?).map_err(|_| malformed())?;
         let iterations: i32 = field("i=")?.parse().map_err(|_| malformed())?;
@@ -315,7 +315,7 @@ impl ScramClient {
         let salted = self.mechanism.salted_password(&self.password.0, &salt, iterations);
         let credential = ScramCredential::new(self.mechanism, &salted, salt, iterations);
         let unproven = format!("c=biws,r={nonce}");
-        let signed = format!("{},{answer},{unproven}", self.bare);
+        let signed = format!("{},{response},{unproven}", self.bare);
         let client_key = self.mechanism.sign(&salted.0, b"Client Key");
         let signature = self.mechanism.sign(&credential.stored_key.0, signed.as_bytes());
         let proof: Vec<u8> = client_key.iter().zip(&signature).map(|(key, signature)| key ^ signature).collect();
@@ -324,8 +324,8 @@ impl ScramClient {
     }
 
     /// Checks that the other side knows the credential.
-    pub fn verify(&self, answer: &[u8]) -> Result<(), String> {
-        let signature = answer.strip_prefix(b"v=").and_then(|signature| BASE64.decode(signature).ok());
+    pub fn verify(&self, response: &[u8]) -> Result<(), String> {
+        let signature = response.strip_prefix(b"v=").and_then(|signature| BASE64.decode(signature).ok());
         match (signature, &self.expected) {
             (Some(signature), Some(expected)) if same_secret(&signature, expected) => Ok(()),
             _ => Err("the server's SCRAM signature is invalid".into()),
@@ -380,9 +380,9 @@ mod tests {
         assert_eq!(first, Ok(ScramStep::Challenge(challenge.into())));
         let last = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                     p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-        let answer = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=".into();
+        let response = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=".into();
         let user = ScramUser { name: "user".into(), is_token: false };
-        assert_eq!(server.receive(last.as_bytes(), lookup), Ok(ScramStep::Done { user, answer }));
+        assert_eq!(server.receive(last.as_bytes(), lookup), Ok(ScramStep::Done { user, answer: response }));
     }
 
     /// What a client of ours gets when it logs in; `None`: refused.
@@ -395,8 +395,8 @@ mod tests {
         };
         let last = client.last(&challenge).unwrap();
         match server.receive(&last, lookup) {
-            Ok(ScramStep::Done { user, answer }) => {
-                assert_eq!(client.verify(&answer), Ok(()));
+            Ok(ScramStep::Done { user, answer: response }) => {
+                assert_eq!(client.verify(&response), Ok(()));
                 assert!(client.verify(b"v=AAAA").is_err() && client.verify(b"").is_err());
                 Some(user.name)
             }

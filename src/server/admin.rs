@@ -80,14 +80,14 @@ async fn serve_connection(env: &Env, source: &Arc<BackupSource>, partitions: &Pa
     let mut line = String::new();
     let mut reading = BufReader::new(reading).take(LINE_BYTES_MAX);
     let Some(Ok(_)) = env.timeout(TIMEOUT, reading.read_line(&mut line)).await else { return };
-    let answer = match serde_json::from_str(&line) {
+    let response = match serde_json::from_str(&line) {
         Ok(command) => execute(env, source, partitions, command, disconnected(env, reading, &mut writing)).await,
         Err(malformed) => match serde_json::from_str(&line) {
             Ok(request) => retract(env, source, request).await,
             Err(_) => AdminResponse::Failed(format!("invalid command: {malformed}")),
         },
     };
-    let Ok(mut text) = serde_json::to_vec(&answer) else { return };
+    let Ok(mut text) = serde_json::to_vec(&response) else { return };
     text.push(b'\n');
     // The client may have disconnected.
     let _ = env.timeout(TIMEOUT, writing.write_all(&text)).await;

@@ -91,8 +91,8 @@ impl Client {
 
     async fn call<Q: Request>(&self, version: i16, request: &Q) -> Q::Response {
         let body = ottla_peer::encode(version, request).unwrap();
-        let answer = self.send(Q::KEY, version, &body).await.expect("an answer");
-        ottla_peer::decode::<Q>(version, answer).unwrap()
+        let response = self.send(Q::KEY, version, &body).await.expect("an answer");
+        ottla_peer::decode::<Q>(version, response).unwrap()
     }
 }
 
@@ -181,11 +181,11 @@ async fn every_api_answers_with_kafkas_error() {
             let mut generator = Generator::new(version as u64);
             for _ in 0..20 {
                 let body = generator.body(request.unwrap());
-                let Some(answer) = client.send(api.key, version, &body).await else {
+                let Some(reply) = client.send(api.key, version, &body).await else {
                     assert_eq!(api.key, 0, "only a producer may expect no answer");
                     continue;
                 };
-                errors.fields(&response.unwrap().body, &mut Cursor::new(&answer));
+                errors.fields(&response.unwrap().body, &mut Cursor::new(&reply));
             }
         }
         // Some versions name topics by id. The ids are random here: unknown topics are not denied, and get other
@@ -210,15 +210,16 @@ async fn one_topic_is_denied_and_the_others_are_served() {
     let partitions = vec![ListOffsetsPartition::default().with_timestamp(-1)];
     let topics = names().into_iter().map(|name| ListOffsetsTopic::default().with_name(name));
     let topics = topics.map(|topic| topic.with_partitions(partitions.clone())).collect();
-    let answer = client.call(7, &ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics)).await;
-    let offsets = answer.topics.iter().map(|topic| (&**topic.name, topic.partitions[0].error_code));
+    let response =
+        client.call(7, &ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics)).await;
+    let offsets = response.topics.iter().map(|topic| (&**topic.name, topic.partitions[0].error_code));
     assert_eq!(offsets.collect::<Vec<_>>(), [("open", 0), ("secret", 29)]);
 
     let topics = names().into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(name))).collect();
     let by_name = client.call(9, &MetadataRequest::default().with_topics(Some(topics))).await;
     let all = client.call(12, &MetadataRequest::default().with_topics(None)).await;
-    let shown = |answer: &kafka_protocol::messages::MetadataResponse| {
-        let topics = answer.topics.iter().map(|topic| (topic.name.clone().unwrap().to_string(), topic.error_code));
+    let shown = |response: &kafka_protocol::messages::MetadataResponse| {
+        let topics = response.topics.iter().map(|topic| (topic.name.clone().unwrap().to_string(), topic.error_code));
         topics.collect::<Vec<_>>()
     };
     assert_eq!(shown(&by_name), [("secret".to_owned(), 29), ("open".to_owned(), 0)]);
@@ -231,8 +232,8 @@ async fn one_topic_is_denied_and_the_others_are_served() {
         let partition = FetchPartition::default().with_partition_max_bytes(1000);
         let partitions = FetchTopic::default().with_topic_id(id(topic)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_max_bytes(1000).with_session_epoch(0);
-        let answer = client.call(13, &request.with_topics(vec![partitions])).await;
-        assert_eq!(answer.responses[0].partitions[0].error_code, code, "fetched from {topic}");
+        let response = client.call(13, &request.with_topics(vec![partitions])).await;
+        assert_eq!(response.responses[0].partitions[0].error_code, code, "fetched from {topic}");
     }
     let data = TopicProduceData::default().with_topic_id(id("secret"));
     let data = data.with_partition_data(vec![PartitionProduceData::default()]);
@@ -272,9 +273,9 @@ async fn each_kind_of_coordinator_has_its_own_error() {
     for (key_type, code) in [(0, 30), (1, 53), (2, 31)] {
         let keys = vec![StrBytes::from_static_str("a"), StrBytes::from_static_str("b")];
         let request = FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(keys);
-        let answer = client.call(6, &request).await;
+        let response = client.call(6, &request).await;
         let codes = |coordinator: &Coordinator| coordinator.error_code;
-        assert_eq!(answer.coordinators.iter().map(codes).collect::<Vec<_>>(), [code, code]);
+        assert_eq!(response.coordinators.iter().map(codes).collect::<Vec<_>>(), [code, code]);
     }
     let image = client.server.services().metadata.image();
     assert!(image.topics.by_name("__consumer_offsets").is_none(), "nothing is created for a client without rights");

@@ -32,8 +32,8 @@ const KEYS_PAUSE: Duration = Duration::from_secs(1);
 /// Has every shard delete the offsets of deleted topics. A shard that is loading keeps them until they expire.
 async fn delete_offsets(groups: GroupCoordinator, deleted: DeleteTopicOffsets) {
     for _ in 0..DELETE_ROUNDS_MAX {
-        let answers = groups.send_to_all(&deleted).await;
-        if !answers.iter().flatten().any(|deleted| deleted.more) {
+        let responses = groups.send_to_all(&deleted).await;
+        if !responses.iter().flatten().any(|deleted| deleted.more) {
             return;
         }
     }

@@ -264,22 +264,22 @@ impl LifecycleTask {
         self.complete_logs().await;
         let mut pause = RETRY;
         let mut shutdown_since: Option<Instant> = None;
-        let mut answered_at = self.of.env.now();
+        let mut responded_at = self.of.env.now();
         loop {
             let want_shut_down = *self.shutting_down.borrow_and_update();
             if want_shut_down && shutdown_since.is_none() {
                 shutdown_since = Some(self.of.env.now());
-                answered_at = self.of.env.now();
+                responded_at = self.of.env.now();
                 self.state.send_replace(LifecycleState::ShuttingDown);
             }
             let heartbeat = self.heartbeat(epoch, want_shut_down);
             let want_fence = heartbeat.want_fence;
             let next = match self.of.metadata.heartbeat(heartbeat).await {
-                Ok(answer) if answer.shut_down && want_shut_down => return EpochEnd::ShutDown,
-                Ok(answer) => {
-                    answered_at = self.of.env.now();
+                Ok(response) if response.shut_down && want_shut_down => return EpochEnd::ShutDown,
+                Ok(response) => {
+                    responded_at = self.of.env.now();
                     pause = RETRY;
-                    let fenced = answer.fenced || self.is_hidden_from_clients();
+                    let fenced = response.fenced || self.is_hidden_from_clients();
                     if !want_shut_down {
                         self.note(fenced);
                     }
@@ -306,7 +306,7 @@ impl LifecycleTask {
             };
             if let Some(since) = shutdown_since {
                 let now = self.of.env.now();
-                if now - answered_at > NO_CONTROLLER_TIMEOUT || now - since > SHUTDOWN_TIMEOUT {
+                if now - responded_at > NO_CONTROLLER_TIMEOUT || now - since > SHUTDOWN_TIMEOUT {
                     tracing::warn!("no controller responded, skipping controlled shutdown");
                     return EpochEnd::ShutDown;
                 }

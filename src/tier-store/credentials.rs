@@ -74,8 +74,8 @@ impl GoogleInstance {
     async fn ask(&self) -> Result<(Arc<GcpCredential>, Instant), String> {
         let url = format!("{}/computeMetadata/v1/instance/service-accounts/default/token", self.address);
         let request = Request::get(url).header("Metadata-Flavor", "Google").body(HttpRequestBody::empty());
-        let answer = self.connections.call(request.map_err(|why| why.to_string())?).await;
-        let (head, body) = answer.map_err(|why| why.to_string())?.into_parts();
+        let response = self.connections.call(request.map_err(|why| why.to_string())?).await;
+        let (head, body) = response.map_err(|why| why.to_string())?.into_parts();
         let body = body.bytes().await.map_err(|why| why.to_string())?;
         let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
         let (bearer, seconds) = (json["access_token"].as_str().zip(json["expires_in"].as_u64())).ok_or_else(|| {

@@ -55,11 +55,11 @@ impl Shelf for ObjectShelf {
         let mut options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
         options.extensions.insert(ObjectBody);
         let head = async { self.store.get_opts(&path, options).await.map_err(|error| missing_or_failed(&error)) };
-        let answer = within(&self.env, time_for(0), head).await?;
-        let range = part_of(answer.meta.size, range)?;
+        let response = within(&self.env, time_for(0), head).await?;
+        let range = part_of(response.meta.size, range)?;
         let length = (range.end - range.start) as usize;
         let body = async {
-            let mut pieces = answer.into_stream();
+            let mut pieces = response.into_stream();
             let mut bytes = BytesMut::with_capacity(length.min(RESERVED_BYTES_MAX));
             while bytes.len() <= length
                 && let Some(piece) = pieces.try_next().await.map_err(|error| explained(&error))?

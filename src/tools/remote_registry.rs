@@ -161,14 +161,14 @@ impl RemoteRegistry {
         if let Some(version) = against {
             return self.ask(&path(&format!("/{version}")), Some(&body)).await;
         }
-        let answer = match self.ask(&path(""), Some(&body)).await {
+        let response = match self.ask(&path(""), Some(&body)).await {
             // Older registries compare with one version only.
             Err(RemoteFailure { code: 404 | 405, .. }) => self.ask(&path("/latest"), Some(&body)).await,
-            answer => answer,
+            response => response,
         };
-        match answer {
+        match response {
             Err(RemoteFailure { code: SUBJECT_NOT_FOUND, .. }) => Ok(json!({"is_compatible": true})),
-            answer => answer,
+            response => response,
         }
     }
 

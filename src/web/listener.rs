@@ -48,7 +48,7 @@ pub trait WebSite: Send + Sync + 'static {
 }
 
 #[derive(Clone)]
-enum Answerer {
+enum Responder {
     Service(Arc<dyn WebService>),
     Site(Arc<dyn WebSite>, Arc<SiteGate>),
 }
@@ -80,7 +80,7 @@ pub struct WebFigures {
 /// One connection, as its requests see it.
 struct WebClient {
     listener: Arc<WebListener>,
-    answerer: Answerer,
+    responder: Responder,
     connection: Arc<WebConnection>,
     peer: SocketAddr,
     channel: Channel,
@@ -98,12 +98,12 @@ impl WebListener {
 
     /// Serves connections; never returns.
     pub fn serve(self: Arc<Self>, service: Arc<dyn WebService>) -> BoxFuture<'static, ()> {
-        Box::pin(self.accept(Answerer::Service(service)))
+        Box::pin(self.accept(Responder::Service(service)))
     }
 
     /// Serves connections of browsers; never returns.
     pub fn serve_site(self: Arc<Self>, site: Arc<dyn WebSite>, gate: Arc<SiteGate>) -> BoxFuture<'static, ()> {
-        Box::pin(self.accept(Answerer::Site(site, gate)))
+        Box::pin(self.accept(Responder::Site(site, gate)))
     }
 
     /// What logs the visitors of this port in. The error is a sentence for the operator.
@@ -175,12 +175,12 @@ impl WebListener {
         WebFigures { connections: self.connections.count(), answers: self.answers.lock().clone() }
     }
 
-    async fn accept(self: Arc<Self>, answerer: Answerer) {
+    async fn accept(self: Arc<Self>, responder: Responder) {
         let serve = |stream, peer, connection| {
             let listener = Arc::clone(&self);
-            let answerer = answerer.clone();
+            let responder = responder.clone();
             let channel = Channel::default();
-            Box::pin(WebClient { listener, answerer, connection, peer, channel }.serve(stream)) as _
+            Box::pin(WebClient { listener, responder, connection, peer, channel }.serve(stream)) as _
         };
         let tasks = (&self.env, spawn_low_priority as _);
         server::accept(tasks, &*self.socket, &self.connections, &*self.per_ip_max, &serve).await;
@@ -214,18 +214,18 @@ impl WebClient {
             self.channel.is_encrypted = true;
         }
         let client = Arc::new(self);
-        let answer = |head, body| Box::pin(Arc::clone(&client).answer(head, body)) as _;
-        server::speak(&client.listener.env, stream, &client.connection, &answer).await
+        let response = |head, body| Box::pin(Arc::clone(&client).answer(head, body)) as _;
+        server::speak(&client.listener.env, stream, &client.connection, &response).await
     }
 
     async fn answer(self: Arc<Self>, head: Parts, body: IncomingBody) -> WebResponse {
         let has_credentials = head.headers.contains_key("authorization");
-        let response = match &self.answerer {
-            Answerer::Service(service) => {
+        let response = match &self.responder {
+            Responder::Service(service) => {
                 let error_type = service.error_type(head.uri.path());
                 self.ask_service(service, head, body).await.unwrap_or_else(|error| refusal(error_type, &error))
             }
-            Answerer::Site(site, gate) => {
+            Responder::Site(site, gate) => {
                 self.ask_site((site, gate), head, body).await.unwrap_or_else(|error| site.refusal(&error))
             }
         };

@@ -62,14 +62,14 @@ pub fn serve_plain(
             let respond = Arc::clone(&respond);
             Box::pin(async move {
                 let stream = Box::new(WatchedStream { first: None, stream, connection: Arc::clone(&connection) });
-                let answer = |head, body| {
+                let response = |head, body| {
                     let body = RequestBody::new(body, &HttpMemory::of_guests(&env), UNCOUNTED_BYTES);
                     match ServedRequest::new(head, body, (), false) {
                         Ok(request) => respond(request),
                         Err(error) => Box::pin(async move { WebResponse::new(400, "text/plain", error.message) }),
                     }
                 };
-                speak(&env, stream, &connection, &answer).await
+                speak(&env, stream, &connection, &response).await
             }) as _
         };
         // At normal priority: liveness probes must get a response on a saturated node.
@@ -121,13 +121,13 @@ pub(crate) async fn speak(
     env: &Env,
     mut stream: Box<dyn Duplex>,
     connection: &WebConnection,
-    answer: &(dyn Fn(Parts, IncomingBody) -> BoxFuture<'static, WebResponse> + Sync),
+    reply: &(dyn Fn(Parts, IncomingBody) -> BoxFuture<'static, WebResponse> + Sync),
 ) -> Result<(), String> {
     let service = service_fn(|request: Request<Incoming>| {
         let in_progress = connection.begin_request(env.now());
         let (head, body) = request.into_parts();
         let body = IncomingBody(Arc::new(Mutex::new(body)));
-        let answering = answer(head, body.clone());
+        let answering = reply(head, body.clone());
         let env = env.clone();
         async move {
             let mut response = answering.await;
@@ -205,11 +205,11 @@ mod tests {
     /// Asks on a connection that stays open.
     async fn ask(connection: &mut Box<dyn Duplex>) -> String {
         connection.write_all(b"GET / HTTP/1.1\r\nhost: node\r\n\r\n").await.unwrap();
-        let mut answer = Vec::new();
-        while !answer.ends_with(b"live") {
-            answer.push(connection.read_u8().await.expect("an answer"));
+        let mut response = Vec::new();
+        while !response.ends_with(b"live") {
+            response.push(connection.read_u8().await.expect("an answer"));
         }
-        String::from_utf8(answer).unwrap()
+        String::from_utf8(response).unwrap()
     }
 
     #[tokio::test(start_paused = true)]

@@ -21,7 +21,7 @@ use super::schema::{Kind, Message, Scalar, Struct};
 pub const ELEMENTS_MAX: usize = 200_000;
 
 /// The same in an answer, which may name all partitions: Metadata has seven elements for one of three replicas.
-const ANSWER_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
+const RESPONSE_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
 
 /// Most bytes in one string. The compact form could say more, but Kafka's readers refuse it (`MessageDataGenerator`),
 /// and whoever compares the items of a list in a string may take the square of its length.
@@ -44,7 +44,7 @@ pub fn has_oversized_string(message: &Message, body: &[u8]) -> bool {
 
 /// As [`walk`], for the answer of a broker.
 pub fn walk_answer(message: &Message, body: &[u8]) -> Result<usize, Malformed> {
-    walk_within(message, body, ANSWER_ELEMENTS_MAX)
+    walk_within(message, body, RESPONSE_ELEMENTS_MAX)
 }
 
 fn walk_within(message: &Message, body: &[u8], elements_left: usize) -> Result<usize, Malformed> {
@@ -55,7 +55,7 @@ fn walk_within(message: &Message, body: &[u8], elements_left: usize) -> Result<u
 
 /// Takes one value of this kind off the front of a request or an answer.
 pub(super) fn take<'a>(kind: &Kind, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
-    let mut ahead = Walk { cursor: cursor.clone(), elements_left: ANSWER_ELEMENTS_MAX };
+    let mut ahead = Walk { cursor: cursor.clone(), elements_left: RESPONSE_ELEMENTS_MAX };
     ahead.value(kind)?;
     cursor.take(ahead.cursor.position() - cursor.position())
 }
@@ -270,8 +270,8 @@ mod tests {
         let fetch = schema::request(9, 8).unwrap();
         assert!(walk(fetch, &indexes(ELEMENTS_MAX - 2)).is_ok());
         assert!(walk(fetch, &indexes(ELEMENTS_MAX)).is_err(), "numbers count, too");
-        assert!(walk_answer(fetch, &indexes(ANSWER_ELEMENTS_MAX - 2)).is_ok());
-        assert!(walk_answer(fetch, &indexes(ANSWER_ELEMENTS_MAX)).is_err());
+        assert!(walk_answer(fetch, &indexes(RESPONSE_ELEMENTS_MAX - 2)).is_ok());
+        assert!(walk_answer(fetch, &indexes(RESPONSE_ELEMENTS_MAX)).is_err());
     }
 
     #[test]

@@ -100,9 +100,9 @@ impl CommittedLog {
 
     /// A fetch from `from` was answered without an error; returns the offset to go on with. Where no replica
     /// says what is committed, the batches below `settled` count as they are first read. Others are left unread.
-    pub fn fetched(&mut self, from: i64, settled: Option<i64>, answer: &PartitionData) -> Result<i64, String> {
+    pub fn fetched(&mut self, from: i64, settled: Option<i64>, response: &PartitionData) -> Result<i64, String> {
         let mut next = from;
-        for batch in split(answer.records.clone().unwrap_or_default())? {
+        for batch in split(response.records.clone().unwrap_or_default())? {
             let Range { start: base, end } = fields(&batch).offsets;
             // An unanswered DeleteRecords from before the topic was tiered may have reached only some replicas.
             let is_deleted = (next..=self.deletable).contains(&base);
@@ -123,8 +123,8 @@ impl CommittedLog {
     }
 
     /// A consumer of committed records, which has read `offsets` with this answer, leaves out what was aborted.
-    pub fn filtered(&self, offsets: Range<i64>, answer: &PartitionData) -> Verdict {
-        let listed = answer.aborted_transactions.iter().flatten();
+    pub fn filtered(&self, offsets: Range<i64>, response: &PartitionData) -> Verdict {
+        let listed = response.aborted_transactions.iter().flatten();
         let mut listed: BTreeSet<_> = listed.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
         let mut skipped = BTreeSet::new();
         for batch in self.batches.range(offsets).map(|(_, batch)| fields(batch)) {

@@ -55,7 +55,7 @@ pub struct RequestedFetch {
 
 /// The answer to it.
 #[derive(Clone, Debug)]
-pub struct FetchAnswer {
+pub struct FetchReply {
     pub high_watermark: i64,
     pub last_stable: i64,
     pub log_start: i64,
@@ -166,8 +166,8 @@ impl LogChecker {
     }
 
     /// A fetch was answered.
-    pub fn fetched(&mut self, requested: RequestedFetch, answer: &FetchAnswer) -> Verdict {
-        let FetchAnswer { high_watermark, last_stable, log_start, ref records } = *answer;
+    pub fn fetched(&mut self, requested: RequestedFetch, response: &FetchReply) -> Verdict {
+        let FetchReply { high_watermark, last_stable, log_start, ref records } = *response;
         self.at_high_watermark(requested.floor, high_watermark)?;
         self.at_log_start(requested.floor, log_start)?;
         ensure(log_start <= last_stable && last_stable <= high_watermark, || {

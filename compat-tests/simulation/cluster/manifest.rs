@@ -204,7 +204,7 @@ impl TierChecker {
         if may_lose {
             log.deletable = [was, now].into_iter().flatten().fold(log.deletable, |most, tier| most.max(tier.end));
         }
-        cluster.run.checkers().logs.get_mut(&tp).into_iter().for_each(|answers| answers.delete(log.deletable));
+        cluster.run.checkers().logs.get_mut(&tp).into_iter().for_each(|responses| responses.delete(log.deletable));
         let span = |tier: Option<&RemoteLog>| tier.map(|tier| (tier.start, tier.end));
         if span(was) != span(now) {
             cluster.run.note("manifest", format_args!("{tp:?} has {:?}, local from {starts:?}", span(now)));

@@ -93,17 +93,17 @@ impl Writer {
             let sent = ask(node, &format!("POST /subjects/{subject}/versions"), Some(json!({ "schema": text }))).await;
             self.cluster.run.note(&self.name, format_args!("{subject} {number} at {}: {sent:?}", NODES[node]));
             let verdict = match sent {
-                Some((200, answer)) => self.follow_up(&brokers, (subject, text), &answer).await,
-                Some((status, answer)) => ensure(status >= 500, || format!("a sound schema is refused: {answer}")),
+                Some((200, response)) => self.follow_up(&brokers, (subject, text), &response).await,
+                Some((status, response)) => ensure(status >= 500, || format!("a sound schema is refused: {response}")),
                 None => Ok(()),
             };
             self.cluster.run.judge(&self.name, verdict);
         }
     }
 
-    async fn follow_up(&self, brokers: &[usize], (subject, text): (String, String), answer: &Value) -> Verdict {
-        let id = answer["id"].as_u64().ok_or("no id")?;
-        let version = answer["version"].as_u64().ok_or("no version")?;
+    async fn follow_up(&self, brokers: &[usize], (subject, text): (String, String), response: &Value) -> Verdict {
+        let id = response["id"].as_u64().ok_or("no id")?;
+        let version = response["version"].as_u64().ok_or("no version")?;
         self.acknowledged.borrow_mut().note(&subject, version, id, &text)?;
         let paths = [format!("GET /schemas/ids/{id}"), format!("GET /subjects/{subject}/versions/{version}")];
         let reads = brokers.iter().flat_map(|node| paths.iter().map(move |path| (*node, path)));
@@ -158,10 +158,10 @@ async fn ask(node: usize, request: &str, body: Option<Value>) -> Option<(u16, Va
     let head = format!("{request} HTTP/1.0\r\nhost: node\r\nconnection: close\r\ncontent-length: {}", body.len());
     let exchange = async {
         let mut stream = TcpStream::connect((NODES[node], PORT)).await.ok()?;
-        let mut answer = String::new();
+        let mut response = String::new();
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.ok()?;
-        stream.read_to_string(&mut answer).await.ok()?;
-        Some((answer.get(9..12)?.parse().ok()?, serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?))
+        stream.read_to_string(&mut response).await.ok()?;
+        Some((response.get(9..12)?.parse().ok()?, serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?))
     };
     tokio::time::timeout(TIMEOUT, exchange).await.ok()?
 }

@@ -101,8 +101,8 @@ pub async fn create_as(client: &mut Client, name: &str, partitions: i32, topic: 
     let topic = topic.with_name(topic_name(name));
     let request = CreateTopicsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let node = client.any_broker();
-    let Some(answer) = client.ask(node, version::CREATE_TOPICS, request).await else { return false };
-    let Some(result) = answer.topics.into_iter().next() else { return false };
+    let Some(response) = client.ask(node, version::CREATE_TOPICS, request).await else { return false };
+    let Some(result) = response.topics.into_iter().next() else { return false };
     match result.error_code {
         code::NONE => {
             note!(client, "created {name} as {}", result.topic_id);
@@ -126,8 +126,8 @@ fn learn(client: &Client, name: &str, created: Created) {
 /// Takes note of a topic that exists. A broker of a cluster may not have heard of it yet.
 async fn adopt(client: &mut Client, name: &str) -> bool {
     let is_single = client.cluster.is_single();
-    let Some(answer) = fetch_metadata(client, is_single).await else { return false };
-    let created = listed(&answer).get(name).copied();
+    let Some(response) = fetch_metadata(client, is_single).await else { return false };
+    let created = listed(&response).get(name).copied();
     let created = created.filter(|created| !client.run.checkers().topics.is_deleted(created.id));
     if let Some(created) = created {
         learn(client, name, created);
@@ -142,27 +142,27 @@ pub async fn fetch_metadata(client: &mut Client, is_settled: bool) -> Option<Met
     let certain = client.run.checkers().topics.certain();
     let floors = client.run.checkers().floors();
     let node = client.any_broker();
-    let answer = client.ask(node, version::METADATA, requests::all_metadata()).await?;
+    let response = client.ask(node, version::METADATA, requests::all_metadata()).await?;
     if is_settled {
-        let listed = listed(&answer);
+        let listed = listed(&response);
         note!(client, "sees {} topics", listed.len());
         let mut verdict = client.run.checkers().topics.listed(&certain, &listed);
-        for (tp, partition) in requests::partitions(&answer) {
+        for (tp, partition) in requests::partitions(&response) {
             let epoch = partition.leader_epoch;
             verdict = verdict.and(client.run.checkers().log(tp).at_leader_epoch(floors[&tp], epoch));
         }
         client.judge(verdict);
     }
-    Some(answer)
+    Some(response)
 }
 
 /// Every topic in an answer about metadata.
-pub fn listed(answer: &MetadataResponse) -> BTreeMap<String, Created> {
+pub fn listed(response: &MetadataResponse) -> BTreeMap<String, Created> {
     let topic = |topic: &kafka_protocol::messages::metadata_response::MetadataResponseTopic| {
         let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
         (name, Created { id: topic.topic_id, partitions: topic.partitions.len() as i32 })
     };
-    answer.topics.iter().map(topic).collect()
+    response.topics.iter().map(topic).collect()
 }
 
 /// Deletes a topic; true if it is gone for certain.
@@ -175,8 +175,8 @@ async fn delete(client: &mut Client, name: &str) -> bool {
     };
     let request = DeleteTopicsRequest::default().with_timeout_ms(2_000).with_topics(vec![state]);
     let node = client.any_broker();
-    let Some(answer) = client.ask(node, version::DELETE_TOPICS, request).await else { return false };
-    match answer.responses.first().map_or(-1, |result| result.error_code) {
+    let Some(response) = client.ask(node, version::DELETE_TOPICS, request).await else { return false };
+    match response.responses.first().map_or(-1, |result| result.error_code) {
         code::NONE => {
             note!(client, "deleted {name}");
             client.run.checkers().topics.deleted(known.id);
@@ -206,9 +206,9 @@ pub async fn reassign_to(client: &mut Client, tp: TopicPartition, replicas: Opti
     let topic = ReassignableTopic::default().with_name(topic_name(tp.0)).with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let node = client.any_broker();
-    let answer = client.ask(node, version::ALTER_PARTITION_REASSIGNMENTS, request).await?;
-    let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
-    let code = partition.map_or(answer.error_code, |partition| partition.error_code);
+    let response = client.ask(node, version::ALTER_PARTITION_REASSIGNMENTS, request).await?;
+    let partition = response.responses.first().and_then(|topic| topic.partitions.first());
+    let code = partition.map_or(response.error_code, |partition| partition.error_code);
     note!(client, "{tp:?}: {code}");
     client.expect("AlterPartitionReassignments", code, &[&AGAIN[..], &[code::NONE, code::NO_REASSIGNMENT]].concat());
     Some(code)
@@ -219,9 +219,9 @@ pub async fn elect(client: &mut Client) {
     let request =
         ElectLeadersRequest::default().with_election_type(0).with_timeout_ms(2_000).with_topic_partitions(None);
     let node = client.any_broker();
-    let Some(answer) = client.ask(node, version::ELECT_LEADERS, request).await else { return };
-    let partitions = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-    let codes: Vec<i16> = partitions.map(|partition| partition.error_code).chain([answer.error_code]).collect();
+    let Some(response) = client.ask(node, version::ELECT_LEADERS, request).await else { return };
+    let partitions = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+    let codes: Vec<i16> = partitions.map(|partition| partition.error_code).chain([response.error_code]).collect();
     note!(client, "elections: {codes:?}");
     let own = [code::NONE, code::PREFERRED_NOT_AVAILABLE, code::ELECTION_NOT_NEEDED];
     codes.iter().for_each(|code| client.expect("ElectLeaders", *code, &[&AGAIN[..], &own].concat()));
@@ -241,8 +241,8 @@ async fn alter(client: &mut Client) {
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let node = client.any_broker();
-    let Some(answer) = client.ask(node, version::INCREMENTAL_ALTER_CONFIGS, request).await else { return };
-    let code = answer.responses.first().map_or(-1, |result| result.error_code);
+    let Some(response) = client.ask(node, version::INCREMENTAL_ALTER_CONFIGS, request).await else { return };
+    let code = response.responses.first().map_or(-1, |result| result.error_code);
     note!(client, "{topic} is to have {value}: {code}");
     match code {
         code::NONE => client.run.checkers().settings.answered(topic, value),
@@ -263,8 +263,8 @@ async fn delete_records(client: &mut Client) {
     let partition = DeleteRecordsPartition::default().with_partition_index(tp.1).with_offset(before);
     let topic = DeleteRecordsTopic::default().with_name(topic_name(tp.0)).with_partitions(vec![partition]);
     let request = DeleteRecordsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
-    let Some(answer) = client.ask(leader, version::DELETE_RECORDS, request).await else { return };
-    let Some(result) = answer.topics.first().and_then(|topic| topic.partitions.first()) else { return };
+    let Some(response) = client.ask(leader, version::DELETE_RECORDS, request).await else { return };
+    let Some(result) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return };
     if result.error_code != code::NONE {
         // A new leader does not know yet how much is committed.
         let own = [code::REQUEST_TIMED_OUT, code::OFFSET_OUT_OF_RANGE];

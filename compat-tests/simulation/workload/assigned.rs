@@ -150,9 +150,9 @@ impl Member {
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
             .with_subscribed_topic_names((self.epoch == JOINS).then(topics))
             .with_topic_partitions(Some(self.said()));
-        let answer = self.client.ask(self.coordinator, version::CONSUMER_GROUP_HEARTBEAT, request).await?;
-        let assigned = answer.assignment.map(|assigned| self.read(&assigned));
-        Some(Beat { code: answer.error_code, epoch: answer.member_epoch, assigned })
+        let response = self.client.ask(self.coordinator, version::CONSUMER_GROUP_HEARTBEAT, request).await?;
+        let assigned = response.assignment.map(|assigned| self.read(&assigned));
+        Some(Beat { code: response.error_code, epoch: response.member_epoch, assigned })
     }
 
     async fn request_tasks(&mut self) -> Option<Beat> {
@@ -182,14 +182,14 @@ impl Member {
             task_end_offsets: None,
             shutdown_application: false,
         };
-        let answer = self.client.ask(self.coordinator, version::STREAMS_GROUP_HEARTBEAT, request).await?;
-        let assigned = answer.active_tasks.map(|active| {
+        let response = self.client.ask(self.coordinator, version::STREAMS_GROUP_HEARTBEAT, request).await?;
+        let assigned = response.active_tasks.map(|active| {
             let is_in = |tp: &TopicPartition| {
                 active.iter().any(|tasks| &*tasks.subtopology == tp.0 && tasks.partitions.contains(&tp.1))
             };
             topic_partitions().filter(is_in).collect()
         });
-        Some(Beat { code: answer.error_code, epoch: answer.member_epoch, assigned })
+        Some(Beat { code: response.error_code, epoch: response.member_epoch, assigned })
     }
 
     fn topic_id(&self, name: &str) -> uuid::Uuid {

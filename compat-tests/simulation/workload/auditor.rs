@@ -12,7 +12,7 @@ use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
 
 use super::admin::{fetch_metadata, listed};
 use super::{committer, ledger};
-use crate::checkers::log::{FetchAnswer, RequestedFetch};
+use crate::checkers::log::{FetchReply, RequestedFetch};
 use crate::checkers::{TOPICS, TopicPartition, topic_partitions};
 use crate::client::{Client, NOT_LEADING};
 use crate::cluster::Cluster;
@@ -97,7 +97,7 @@ impl Auditor {
             let Some(node) = committer::find_coordinator(&mut self.client, any, group).await else { continue };
             let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
             let described = self.client.ask(node, version::DESCRIBE_GROUPS, request).await;
-            let Some(described) = described.and_then(|answer| answer.groups.into_iter().next()) else { continue };
+            let Some(described) = described.and_then(|response| response.groups.into_iter().next()) else { continue };
             let sent = self.client.run.checkers().groups.now();
             let Some(fetched) = committer::fetch(&mut self.client, node, group).await else { continue };
             if described.error_code != code::NONE {
@@ -128,11 +128,11 @@ impl Auditor {
             self.client.judge(verdict);
         }
         for _ in 0..ATTEMPTS {
-            let Some(answer) = fetch_metadata(&mut self.client, true).await else { continue };
-            let led = requests::partitions(&answer).filter(|(_, partition)| partition.leader_id.0 >= 0);
+            let Some(response) = fetch_metadata(&mut self.client, true).await else { continue };
+            let led = requests::partitions(&response).filter(|(_, partition)| partition.leader_id.0 >= 0);
             self.description.leader_epochs = led.map(|(tp, partition)| (tp, partition.leader_epoch)).collect();
-            self.fact("topics".to_owned(), format!("{:?}", listed(&answer)));
-            for topic in answer.topics {
+            self.fact("topics".to_owned(), format!("{:?}", listed(&response)));
+            for topic in response.topics {
                 for mut partition in topic.partitions {
                     partition.isr_nodes.sort_unstable();
                     let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
@@ -150,8 +150,8 @@ impl Auditor {
         for _ in 0..ATTEMPTS {
             let Some(leader) = self.client.leader(tp).await else { continue };
             let request = requests::list_offsets(tp, timestamp);
-            let answer = self.client.ask(leader, version::LIST_OFFSETS, request).await;
-            let found = answer.and_then(|answer| answer.topics.into_iter().next()?.partitions.into_iter().next());
+            let response = self.client.ask(leader, version::LIST_OFFSETS, request).await;
+            let found = response.and_then(|response| response.topics.into_iter().next()?.partitions.into_iter().next());
             match found.filter(|found| found.error_code == code::NONE) {
                 Some(found) => return Some(found.offset),
                 None => self.again().await,
@@ -188,18 +188,18 @@ impl Auditor {
             if attempts > ATTEMPTS || self.client.run.broken().is_some() {
                 return None;
             }
-            let Some((answer, raw)) = self.read(tp, next).await else {
+            let Some((response, raw)) = self.read(tp, next).await else {
                 self.again().await;
                 continue;
             };
             attempts = 0;
-            let after = answer.records.last().map_or(next, |last| last.offset + 1);
+            let after = response.records.last().map_or(next, |last| last.offset + 1);
             if next >= certain_from {
                 bytes.write(&raw);
             }
             // From there on whole answers count.
             next = if next < certain_from { after.min(certain_from) } else { after };
-            let readable = answer.records.into_iter().filter(|record| record.offset >= start);
+            let readable = response.records.into_iter().filter(|record| record.offset >= start);
             read.extend(readable.map(|record| (record.offset, record.value)));
         }
         self.fact(format!("bytes of {name}"), format!("{:016x}", bytes.finish()));
@@ -208,21 +208,21 @@ impl Auditor {
         Some(())
     }
 
-    async fn read(&mut self, tp: TopicPartition, from: i64) -> Option<(FetchAnswer, Bytes)> {
+    async fn read(&mut self, tp: TopicPartition, from: i64) -> Option<(FetchReply, Bytes)> {
         let leader = self.client.leader(tp).await?;
         let topic = self.client.named(tp.0);
         let how = FetchHow { wait_ms: 0, bytes_max: 200_000, isolation: 0, session: (0, -1), leader_epoch: -1 };
         let request = requests::fetch(how, &[(topic, tp.1, from)]);
         let requested = RequestedFetch { from, floor: self.client.floor(tp), alone: true };
-        let answer = self.client.ask(leader, topic.fetch_version(), request).await?;
-        let partition = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
+        let response = self.client.ask(leader, topic.fetch_version(), request).await?;
+        let partition = response.responses.into_iter().next()?.partitions.into_iter().next()?;
         if partition.error_code != code::NONE {
             self.client.expect("an audit's fetch", partition.error_code, &NOT_LEADING);
             return None;
         }
         let raw = partition.records.clone().unwrap_or_default();
         let verdict = requests::fetched(partition)
-            .and_then(|answer| self.client.run.checkers().log(tp).fetched(requested, &answer).map(|()| answer));
-        verdict.map_err(|message| self.client.judge_partition(tp, Err(message))).ok().map(|answer| (answer, raw))
+            .and_then(|response| self.client.run.checkers().log(tp).fetched(requested, &response).map(|()| response));
+        verdict.map_err(|message| self.client.judge_partition(tp, Err(message))).ok().map(|response| (response, raw))
     }
 }

@@ -73,9 +73,9 @@ pub async fn commit(client: &mut Client, group: &'static str, tp: TopicPartition
         .with_generation_id_or_member_epoch(member.generation)
         .with_member_id(text(&member.member_id))
         .with_topics(vec![topic]);
-    let answer = client.ask(member.coordinator, version::OFFSET_COMMIT, request).await;
+    let response = client.ask(member.coordinator, version::OFFSET_COMMIT, request).await;
     run.checkers().groups.let_go(group, tp, offset, client.cluster.life().unwrap_or(0));
-    let result = answer.as_ref().and_then(|answer| answer.topics.first()?.partitions.first());
+    let result = response.as_ref().and_then(|response| response.topics.first()?.partitions.first());
     let code = result.map(|result| result.error_code);
     note!(client, "{group} commits {offset} for {tp:?} at {}: {code:?}", member.coordinator + 1);
     match code? {
@@ -98,22 +98,22 @@ pub async fn commit(client: &mut Client, group: &'static str, tp: TopicPartition
 pub async fn fetch(client: &mut Client, node: usize, group: &'static str) -> Option<OffsetFetchResponse> {
     let sent = client.run.checkers().groups.now();
     let epoch = client.cluster.coordinator_epoch(node, group);
-    let answer = client.ask(node, version::OFFSET_FETCH, requests::offset_fetch(group)).await?;
-    let code = answer.groups.first().map_or(-1, |group| group.error_code);
+    let response = client.ask(node, version::OFFSET_FETCH, requests::offset_fetch(group)).await?;
+    let code = response.groups.first().map_or(-1, |group| group.error_code);
     if code != code::NONE {
         client.expect("OffsetFetch", code, &COORDINATOR_ERRORS);
         return None;
     }
     if epoch.is_some() && epoch == client.cluster.coordinator_epoch(node, group) {
-        check(client, group, sent, &answer);
+        check(client, group, sent, &response);
     }
-    Some(answer)
+    Some(response)
 }
 
 /// Checks what a group has committed, by an answer to a request that was sent at `sent`.
-pub fn check(client: &Client, group: &'static str, sent: u64, answer: &OffsetFetchResponse) {
+pub fn check(client: &Client, group: &'static str, sent: u64, response: &OffsetFetchResponse) {
     let mut count = 0;
-    for topic in answer.groups.iter().flat_map(|group| &group.topics) {
+    for topic in response.groups.iter().flat_map(|group| &group.topics) {
         for partition in &topic.partitions {
             let named = topic_partitions().find(|tp| *tp.0 == **topic.name && tp.1 == partition.partition_index);
             let Some(tp) = named else { continue };

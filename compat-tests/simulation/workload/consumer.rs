@@ -78,10 +78,10 @@ pub fn check(
             return Ok(None);
         }
     }
-    let answer = requests::fetched(partition)?;
-    let next = answer.records.last().map_or(requested.from, |last| last.offset + 1);
-    note!(client, "{tp:?} read {}..{next} below {}", requested.from, answer.high_watermark);
-    log.fetched(requested, &answer)?;
+    let response = requests::fetched(partition)?;
+    let next = response.records.last().map_or(requested.from, |last| last.offset + 1);
+    note!(client, "{tp:?} read {}..{next} below {}", requested.from, response.high_watermark);
+    log.fetched(requested, &response)?;
     Ok(Some(next))
 }
 
@@ -125,11 +125,12 @@ impl Consumer {
         let epoch_then = epoch();
         let topic = self.client.named(tp.0);
         let request = requests::fetch(how, &[(topic, tp.1, from)]);
-        let Some(answer) = self.client.ask(node, topic.fetch_version(), request).await else { return from };
-        self.client.expect("a fetch", answer.error_code, &[&[code::NONE][..], &NOT_LEADING].concat());
-        let partition = answer.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
+        let Some(response) = self.client.ask(node, topic.fetch_version(), request).await else { return from };
+        self.client.expect("a fetch", response.error_code, &[&[code::NONE][..], &NOT_LEADING].concat());
+        let partition = response.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let Some(partition) = partition else {
-            let verdict = ensure(answer.error_code != code::NONE, || "a fetch was answered without a partition".into());
+            let verdict =
+                ensure(response.error_code != code::NONE, || "a fetch was answered without a partition".into());
             self.client.judge_partition(tp, verdict);
             return from;
         };
@@ -169,8 +170,8 @@ impl Consumer {
     /// Asks for the offset of `timestamp`; the answer is offset, timestamp and leader epoch.
     async fn offset_of(&mut self, node: usize, tp: TopicPartition, timestamp: i64) -> Option<(i64, i64, i32)> {
         let request = requests::list_offsets(tp, timestamp);
-        let answer = self.client.ask(node, version::LIST_OFFSETS, request).await?;
-        let found = answer.topics.first().and_then(|topic| topic.partitions.first())?;
+        let response = self.client.ask(node, version::LIST_OFFSETS, request).await?;
+        let found = response.topics.first().and_then(|topic| topic.partitions.first())?;
         match found.error_code {
             code::NONE => {
                 note!(self.client, "{tp:?} has {} at {timestamp} in epoch {}", found.offset, found.leader_epoch);
@@ -237,8 +238,8 @@ impl Consumer {
             .with_leader_epoch(requested);
         let topic = OffsetForLeaderTopic::default().with_topic(topic_name(tp.0)).with_partitions(vec![partition]);
         let request = OffsetForLeaderEpochRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let Some(answer) = self.client.ask(node, version::OFFSET_FOR_LEADER_EPOCH, request).await else { return };
-        let Some(end) = answer.topics.first().and_then(|topic| topic.partitions.first()) else { return };
+        let Some(response) = self.client.ask(node, version::OFFSET_FOR_LEADER_EPOCH, request).await else { return };
+        let Some(end) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return };
         if end.error_code != code::NONE {
             let allowed = [code::NOT_LEADER, code::FENCED_EPOCH];
             return self.client.expect("OffsetForLeaderEpoch", end.error_code, &allowed);

@@ -92,9 +92,9 @@ async fn committed_offset(client: &mut Client, group: &str) -> Option<i64> {
             continue;
         };
         let request = requests::offset_fetch_of(group, &[LEDGER]).with_require_stable(true);
-        let answer = client.ask(node, requests::version::OFFSET_FETCH, request).await;
-        let found = answer.and_then(|answer| {
-            let group = answer.groups.into_iter().next().filter(|group| group.error_code == code::NONE)?;
+        let response = client.ask(node, requests::version::OFFSET_FETCH, request).await;
+        let found = response.and_then(|response| {
+            let group = response.groups.into_iter().next().filter(|group| group.error_code == code::NONE)?;
             let at = group.topics.first()?.partitions.first()?;
             (at.error_code == code::NONE).then_some(at.committed_offset)
         });
@@ -112,8 +112,8 @@ async fn read(client: &mut Client, partition: i32, from: i64) -> Option<Committe
     let id = client.run.checkers().topics.known(LEDGER.0).map_or(Uuid::nil(), |topic| topic.id);
     let topic = Named { name: LEDGER.0, id, by_id: client.rng.random() };
     let how = FetchHow { wait_ms: 50, bytes_max: 2_000, isolation: 1, session: (0, -1), leader_epoch: -1 };
-    let answer = client.ask(leader, topic.fetch_version(), requests::fetch(how, &[(topic, partition, from)])).await?;
-    let data = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
+    let response = client.ask(leader, topic.fetch_version(), requests::fetch(how, &[(topic, partition, from)])).await?;
+    let data = response.responses.into_iter().next()?.partitions.into_iter().next()?;
     if data.error_code != code::NONE {
         let again = [&NOT_LEADING[..], &[code::OFFSET_NOT_AVAILABLE, code::OFFSET_OUT_OF_RANGE]].concat();
         client.expect("a fetch of committed records", data.error_code, &again);

@@ -177,9 +177,9 @@ impl Member {
     async fn leave(&mut self, membership: &Membership) {
         let member = MemberIdentity::default().with_member_id(text(&membership.member_id));
         let request = LeaveGroupRequest::default().with_group_id(GroupId(text(self.group))).with_members(vec![member]);
-        let Some(answer) = self.client.ask(self.coordinator, version::LEAVE_GROUP, request).await else { return };
+        let Some(response) = self.client.ask(self.coordinator, version::LEAVE_GROUP, request).await else { return };
         note!(self.client, "left generation {}", membership.generation);
-        self.client.expect("LeaveGroup", answer.error_code, &[&[code::NONE][..], &COORDINATOR_ERRORS].concat());
+        self.client.expect("LeaveGroup", response.error_code, &[&[code::NONE][..], &COORDINATOR_ERRORS].concat());
     }
 }
 

@@ -97,7 +97,7 @@ impl Migrator {
             let node = client.any_broker();
             let request = InitProducerIdRequest::default().with_transactional_id(None);
             match client.ask(node, version::INIT_PRODUCER_ID, request).await {
-                Some(answer) if answer.error_code == code::NONE => return answer.producer_id.0,
+                Some(response) if response.error_code == code::NONE => return response.producer_id.0,
                 _ => client.rest(20).await,
             }
         }
@@ -162,9 +162,9 @@ impl Migrator {
     /// True if it is accepted.
     async fn order(&self, copy: &KafkaClient, action: MirrorAction) -> bool {
         self.note(format_args!("orders {action:?}"));
-        let answer = copy.ask(Destination::Any, &MirrorCommand { mirror: MIRROR.to_owned(), action }).await;
-        self.note(format_args!("the order is answered with {answer:?}"));
-        answer.is_ok()
+        let response = copy.ask(Destination::Any, &MirrorCommand { mirror: MIRROR.to_owned(), action }).await;
+        self.note(format_args!("the order is answered with {response:?}"));
+        response.is_ok()
     }
 
     /// Each batch begins a new epoch of its producer, so it fits whatever the source has lost.

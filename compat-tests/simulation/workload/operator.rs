@@ -134,8 +134,8 @@ impl Operator {
         let resource = resource.with_configs(orders.into_iter().map(config).collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         let node = client.any_broker();
-        let Some(answer) = client.ask(node, version::INCREMENTAL_ALTER_CONFIGS, request).await else { return false };
-        let code = answer.responses.first().map_or(-1, |result| result.error_code);
+        let Some(response) = client.ask(node, version::INCREMENTAL_ALTER_CONFIGS, request).await else { return false };
+        let code = response.responses.first().map_or(-1, |result| result.error_code);
         note!(client, "the order is answered with {code}");
         client.expect("an order", code, &[&AGAIN[..], &[code::NONE]].concat());
         code == code::NONE

@@ -71,15 +71,15 @@ fn retriable() -> Vec<i16> {
 pub async fn init_producer_id(client: &mut Client) -> Option<i64> {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let node = client.any_broker();
-    let answer = client.ask(node, version::INIT_PRODUCER_ID, request).await?;
-    if answer.error_code != code::NONE {
+    let response = client.ask(node, version::INIT_PRODUCER_ID, request).await?;
+    if response.error_code != code::NONE {
         let allowed = [code::COORDINATOR_LOADING, code::REQUEST_TIMED_OUT, code::COORDINATOR_NOT_AVAILABLE];
-        client.expect("InitProducerId", answer.error_code, &allowed);
+        client.expect("InitProducerId", response.error_code, &allowed);
         return None;
     }
-    let verdict = client.run.checkers().producer_id(answer.producer_id.0);
+    let verdict = client.run.checkers().producer_id(response.producer_id.0);
     client.judge(verdict);
-    Some(answer.producer_id.0)
+    Some(response.producer_id.0)
 }
 
 /// What producers of all kinds do.
@@ -128,8 +128,8 @@ impl Producer {
     }
 
     /// Asks for the leader anew if an answer says that it is another broker, or does not come.
-    async fn heed(&mut self, answer: Answer) {
-        match answer {
+    async fn heed(&mut self, response: Answer) {
+        match response {
             Answer::At(_) => {}
             Answer::Refused(code) if !NOT_LEADING.contains(&code) => {}
             Answer::Refused(_) | Answer::Lost => self.client.refresh().await,
@@ -237,10 +237,10 @@ impl IdempotentProducer {
         let sequence = self.sequences.entry(tp).or_default();
         let at_once = if sequence.acknowledged_end > deleted_to { sequence.pending.len() } else { 1 };
         let batches: Vec<Batch> = sequence.pending.iter().take(at_once).cloned().collect();
-        let answers = self.exchange(node, tp, &batches).await;
+        let responses = self.exchange(node, tp, &batches).await;
         let mut unsettled: VecDeque<Batch> = VecDeque::new();
-        for (batch, answer) in batches.into_iter().zip(&answers) {
-            match *answer {
+        for (batch, response) in batches.into_iter().zip(&responses) {
+            match *response {
                 Answer::At(base) => {
                     self.producer.acknowledged(tp, base, &batch);
                     let sequence = self.sequences.entry(tp).or_default();
@@ -269,10 +269,10 @@ impl IdempotentProducer {
             }
         }
         let sequence = self.sequences.entry(tp).or_default();
-        sequence.pending.drain(..answers.len());
+        sequence.pending.drain(..responses.len());
         unsettled.append(&mut sequence.pending);
         sequence.pending = unsettled;
-        if let Some(refused) = answers.into_iter().find(|answer| !matches!(answer, Answer::At(_))) {
+        if let Some(refused) = responses.into_iter().find(|response| !matches!(response, Answer::At(_))) {
             self.producer.heed(refused).await;
         }
     }
@@ -282,7 +282,7 @@ impl IdempotentProducer {
         let topic = self.producer.client.named(tp.0);
         let connection = self.producer.client.connection(node);
         let mut sent = Vec::new();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for batch in batches {
             let request = requests::produce(topic, tp.1, -1, batch.bytes.clone());
             match connection.send(topic.produce_version(), &request, TIMEOUT).await {
@@ -291,13 +291,13 @@ impl IdempotentProducer {
             }
         }
         for request in sent {
-            answers.push(answer(connection.receive(request, TIMEOUT).await));
-            if answers.last() == Some(&Answer::Lost) {
+            responses.push(answer(connection.receive(request, TIMEOUT).await));
+            if responses.last() == Some(&Answer::Lost) {
                 break;
             }
         }
-        answers.resize(batches.len(), Answer::Lost);
-        answers
+        responses.resize(batches.len(), Answer::Lost);
+        responses
     }
 
     /// The same batch once more must get the same offset once more, whichever broker leads now.

@@ -70,19 +70,19 @@ async fn poll(client: &mut Client, session: &mut Session) {
     let requested = session.news(client);
     let floors = client.run.checkers().floors();
     let version = if session.by_id { 17 } else { 12 };
-    let Some(answer) = client.ask(ONLY_BROKER, version, requests::fetch(how, &requested)).await else {
+    let Some(response) = client.ask(ONLY_BROKER, version, requests::fetch(how, &requested)).await else {
         return session.reset(client);
     };
-    if answer.error_code != code::NONE {
+    if response.error_code != code::NONE {
         let allowed = [code::FETCH_SESSION_NOT_FOUND, code::FETCH_SESSION_EPOCH];
-        client.expect("a fetch in a session", answer.error_code, &allowed);
+        client.expect("a fetch in a session", response.error_code, &allowed);
         return session.reset(client);
     }
     session.told = session.positions.clone();
-    session.id = answer.session_id;
-    session.epoch = if answer.session_id == 0 { 0 } else { session.epoch + 1 };
-    note!(client, "session {} changes {}", session.id, answer.responses.len());
-    for topic in answer.responses {
+    session.id = response.session_id;
+    session.epoch = if response.session_id == 0 { 0 } else { session.epoch + 1 };
+    note!(client, "session {} changes {}", session.id, response.responses.len());
+    for topic in response.responses {
         for partition in topic.partitions {
             let id_of = |name: &'static str| client.run.checkers().topics.known(name).map(|topic| topic.id);
             let is_named = |name: &'static str| {

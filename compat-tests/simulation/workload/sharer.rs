@@ -71,19 +71,19 @@ impl Sharer {
             .with_member_id(text(&self.id))
             .with_member_epoch(self.epoch)
             .with_subscribed_topic_names(topics);
-        let Some(answer) = self.client.ask(node, version::SHARE_GROUP_HEARTBEAT, request).await else {
+        let Some(response) = self.client.ask(node, version::SHARE_GROUP_HEARTBEAT, request).await else {
             self.coordinator = None;
             return;
         };
-        match answer.error_code {
-            code::NONE => self.epoch = answer.member_epoch,
+        match response.error_code {
+            code::NONE => self.epoch = response.member_epoch,
             code::UNKNOWN_MEMBER | code::FENCED_MEMBER_EPOCH => self.epoch = 0,
             code => {
                 self.client.expect("ShareGroupHeartbeat", code, &COORDINATOR_ERRORS);
                 self.coordinator = None;
             }
         }
-        if let Some(assigned) = answer.assignment {
+        if let Some(assigned) = response.assignment {
             let is_in = |tp: &TopicPartition| {
                 let id = self.topic_id(tp.0);
                 assigned.topic_partitions.iter().any(|topic| topic.topic_id == id && topic.partitions.contains(&tp.1))
@@ -115,19 +115,19 @@ impl Sharer {
             .with_batch_size(10)
             .with_topics(vec![wanted]);
         let certain = self.client.run.checkers().deliveries.certain(tp);
-        let Some(answer) = self.client.ask(leader, version::SHARE_FETCH, request).await else {
+        let Some(response) = self.client.ask(leader, version::SHARE_FETCH, request).await else {
             self.sessions.remove(&leader);
             return self.client.refresh().await;
         };
-        if answer.error_code != code::NONE {
-            self.client.expect("ShareFetch", answer.error_code, &[&SESSION_ERRORS[..], &NOT_LEADING].concat());
+        if response.error_code != code::NONE {
+            self.client.expect("ShareFetch", response.error_code, &[&SESSION_ERRORS[..], &NOT_LEADING].concat());
             self.sessions.remove(&leader);
             return;
         }
         self.sessions.insert(leader, epoch + 1);
         // The session fetches its other partitions, too.
         let mut acquired = Vec::new();
-        for topic in &answer.responses {
+        for topic in &response.responses {
             for partition in &topic.partitions {
                 let is_it =
                     |tp: &TopicPartition| self.topic_id(tp.0) == topic.topic_id && tp.1 == partition.partition_index;
@@ -173,17 +173,17 @@ impl Sharer {
             .with_member_id(Some(text(&self.id)))
             .with_share_session_epoch(epoch)
             .with_topics(vec![topic]);
-        let Some(answer) = self.client.ask(leader, version::SHARE_ACKNOWLEDGE, request).await else {
+        let Some(response) = self.client.ask(leader, version::SHARE_ACKNOWLEDGE, request).await else {
             self.sessions.remove(&leader);
             return;
         };
-        if answer.error_code != code::NONE {
-            self.client.expect("ShareAcknowledge", answer.error_code, &[&SESSION_ERRORS[..], &NOT_LEADING].concat());
+        if response.error_code != code::NONE {
+            self.client.expect("ShareAcknowledge", response.error_code, &[&SESSION_ERRORS[..], &NOT_LEADING].concat());
             self.sessions.remove(&leader);
             return;
         }
         self.sessions.insert(leader, epoch + 1);
-        let outcome = answer.responses.first().and_then(|topic| topic.partitions.first()).map(|one| one.error_code);
+        let outcome = response.responses.first().and_then(|topic| topic.partitions.first()).map(|one| one.error_code);
         note!(self.client, "{tp:?} {first}..={last} says {says}: {outcome:?}");
         if outcome != Some(code::NONE) {
             let allowed = [&NOT_LEADING[..], &COORDINATOR_ERRORS, &[code::INVALID_RECORD_STATE, -1]].concat();

@@ -28,9 +28,11 @@ pub async fn run(mut client: Client) {
         }
         let proposal = &outdated[client.rng.random_range(0..outdated.len())];
         let mut controller = Connection::new(&client.name, &client.run, (NODES[node], PORT));
-        let Some(answer) = controller.ask(version::ALTER_PARTITION, request(proposal), TIMEOUT).await else { continue };
-        let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-        let code = partition.map_or(answer.error_code, |partition| partition.error_code);
+        let Some(response) = controller.ask(version::ALTER_PARTITION, request(proposal), TIMEOUT).await else {
+            continue;
+        };
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        let code = partition.map_or(response.error_code, |partition| partition.error_code);
         note!(client, "{proposal:?} is late: {code}");
         if code == code::NONE {
             client.judge(Err(format!("an outdated proposal was accepted: {proposal:?}")));

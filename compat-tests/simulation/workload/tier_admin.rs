@@ -125,10 +125,10 @@ async fn produce(client: &mut Client, partition: &TieredPartition) -> Option<i16
     batch.push(now_ms, Some(&key), Some(format!("{now_ms}.{padding}").as_bytes()), &[]);
     let topic = Named { name: tp.0, id: partition.id.topic.into(), by_id: true };
     let request = requests::produce(topic, tp.1, -1, batch.build());
-    let answer = client.ask(partition.node, topic.produce_version(), request).await?;
-    let answer = answer.responses.into_iter().next()?.partition_responses.into_iter().next()?;
-    let base = answer.base_offset;
-    let code = answer.error_code;
+    let response = client.ask(partition.node, topic.produce_version(), request).await?;
+    let response = response.responses.into_iter().next()?.partition_responses.into_iter().next()?;
+    let base = response.base_offset;
+    let code = response.error_code;
     note!(client, "{tp:?} at {} has a record at {base}: error {code}", client.host(partition.node));
     let own = [code::NONE, code::REQUEST_TIMED_OUT, code::NOT_ENOUGH_REPLICAS, code::NOT_ENOUGH_AFTER_APPEND];
     client.expect("a plain batch", code, &[&NOT_LEADING[..], &own].concat());
@@ -158,8 +158,8 @@ async fn make_again(client: &mut Client, plan: &TierPlan) {
         let state = DeleteTopicState::default().with_topic_id(id.into());
         let request = DeleteTopicsRequest::default().with_timeout_ms(2_000).with_topics(vec![state]);
         let node = client.any_broker();
-        let answer = client.ask(node, version::DELETE_TOPICS, request).await;
-        let code = answer.and_then(|answer| Some(answer.responses.first()?.error_code));
+        let response = client.ask(node, version::DELETE_TOPICS, request).await;
+        let code = response.and_then(|response| Some(response.responses.first()?.error_code));
         note!(client, "deletes {REMADE}: {code:?}");
         if code != Some(code::NONE) {
             return;
@@ -184,8 +184,8 @@ async fn delete_records(client: &mut Client) {
     let requested = DeleteRecordsPartition::default().with_partition_index(tp.1).with_offset(before);
     let topic = DeleteRecordsTopic::default().with_name(topic_name(tp.0)).with_partitions(vec![requested]);
     let request = DeleteRecordsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
-    let Some(answer) = client.ask(partition.node, version::DELETE_RECORDS, request).await else { return };
-    let Some(result) = answer.topics.first().and_then(|topic| topic.partitions.first()) else { return };
+    let Some(response) = client.ask(partition.node, version::DELETE_RECORDS, request).await else { return };
+    let Some(result) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return };
     let start = result.low_watermark;
     note!(client, "{tp:?} deleted below {before}: error {}, starts at {start}", result.error_code);
     if result.error_code != code::NONE {
@@ -212,8 +212,8 @@ async fn alter(client: &mut Client, topic: &str, settings: &[(&str, &str)]) -> b
         .with_configs(settings.iter().map(config).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let node = client.any_broker();
-    let Some(answer) = client.ask(node, version::INCREMENTAL_ALTER_CONFIGS, request).await else { return false };
-    let code = answer.responses.first().map_or(-1, |result| result.error_code);
+    let Some(response) = client.ask(node, version::INCREMENTAL_ALTER_CONFIGS, request).await else { return false };
+    let code = response.responses.first().map_or(-1, |result| result.error_code);
     note!(client, "{topic} is to have {settings:?}: {code}");
     client.expect("IncrementalAlterConfigs", code, &[&AGAIN[..], &[code::NONE, INVALID_CONFIG]].concat());
     code == code::NONE

@@ -85,13 +85,13 @@ pub async fn audit(mut client: Client) -> turmoil::Result {
 pub async fn probe(client: &mut Client, partition: &TieredPartition) -> Result<(), String> {
     let tp = partition.tp;
     let start = earliest(client, partition).await.unwrap_or(0);
-    let answer = fetch(client, partition, start, 0).await;
-    ensure(answer.is_some(), || format!("{tp:?}: without the bucket, a fetch from {start} is not answered"))?;
+    let response = fetch(client, partition, start, 0).await;
+    ensure(response.is_some(), || format!("{tp:?}: without the bucket, a fetch from {start} is not answered"))?;
     let last = partition.high_watermark - 1;
-    let answer = fetch(client, partition, last, 0).await;
-    let is_read = matches!(answer, Some(Ok(next)) if next > last)
+    let response = fetch(client, partition, last, 0).await;
+    let is_read = matches!(response, Some(Ok(next)) if next > last)
         || partition.at(&client.cluster, partition.node).local_start > last;
-    ensure(is_read, || format!("{tp:?}: without the bucket, a fetch of the local record {last} gives {answer:?}"))
+    ensure(is_read, || format!("{tp:?}: without the bucket, a fetch of the local record {last} gives {response:?}"))
 }
 
 /// The offset to go on with, or the error; `None` if there is no answer.
@@ -101,8 +101,8 @@ async fn fetch(client: &mut Client, partition: &TieredPartition, from: i64, isol
     let topic = Named { name: tp.0, id: partition.id.topic.into(), by_id: tp.0 == REMADE || client.rng.random() };
     let bytes_max = if client.run.is_loading() { client.rng.random_range(1..20_000) } else { 1 << 20 };
     let how = FetchHow { wait_ms: 50, bytes_max, isolation, session: (0, -1), leader_epoch: -1 };
-    let answer = client.ask(node, topic.fetch_version(), requests::fetch(how, &[(topic, tp.1, from)])).await?;
-    let data = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
+    let response = client.ask(node, topic.fetch_version(), requests::fetch(how, &[(topic, tp.1, from)])).await?;
+    let data = response.responses.into_iter().next()?.partitions.into_iter().next()?;
     let error = data.error_code;
     let start = data.log_start_offset;
     let outcome = match error {
@@ -170,8 +170,8 @@ async fn look_up(client: &mut Client, partition: &TieredPartition) {
 async fn list(client: &mut Client, partition: &TieredPartition, timestamp: i64) -> Option<i64> {
     let tp = partition.tp;
     let node = partition.node;
-    let answer = client.ask(node, version::LIST_OFFSETS, requests::list_offsets(tp, timestamp)).await?;
-    let found = answer.topics.into_iter().next()?.partitions.into_iter().next()?;
+    let response = client.ask(node, version::LIST_OFFSETS, requests::list_offsets(tp, timestamp)).await?;
+    let found = response.topics.into_iter().next()?.partitions.into_iter().next()?;
     note!(client, "{tp:?} at {} has {timestamp} at {}: error {}", client.host(node), found.offset, found.error_code);
     let own = [code::NONE, code::OFFSET_NOT_AVAILABLE, code::REPLICA_NOT_AVAILABLE, code::REQUEST_TIMED_OUT];
     client.expect("ListOffsets", found.error_code, &[&NOT_LEADING[..], &own].concat());

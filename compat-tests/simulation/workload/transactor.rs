@@ -80,8 +80,8 @@ impl Transactor {
     async fn find_coordinator(&mut self) -> bool {
         let node = self.client.any_broker();
         let request = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text(self.id)]);
-        let answer = self.client.ask(node, version::FIND_COORDINATOR, request).await;
-        let found = answer.and_then(|answer| answer.coordinators.into_iter().next());
+        let response = self.client.ask(node, version::FIND_COORDINATOR, request).await;
+        let found = response.and_then(|response| response.coordinators.into_iter().next());
         let Some(found) = found.filter(|found| found.error_code == code::NONE) else { return false };
         self.coordinator = (found.node_id.0 - 1) as usize;
         true
@@ -96,14 +96,14 @@ impl Transactor {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.transactional_id()))
             .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
-        let answer = self.client.ask(self.coordinator, version::INIT_PRODUCER_ID, request).await;
-        let Some(answer) = answer else { return false };
-        if answer.error_code != code::NONE {
+        let response = self.client.ask(self.coordinator, version::INIT_PRODUCER_ID, request).await;
+        let Some(response) = response else { return false };
+        if response.error_code != code::NONE {
             let again = [code::CONCURRENT_TRANSACTIONS, code::REQUEST_TIMED_OUT];
-            self.client.expect("InitProducerId", answer.error_code, &[&COORDINATOR_ERRORS[..], &again].concat());
+            self.client.expect("InitProducerId", response.error_code, &[&COORDINATOR_ERRORS[..], &again].concat());
             return false;
         }
-        self.identity = (answer.producer_id.0, answer.producer_epoch);
+        self.identity = (response.producer_id.0, response.producer_epoch);
         self.sequences = [0; LEDGER.1 as usize];
         self.keeps_epoch = self.client.rng.random_bool(0.3);
         self.is_unsure = false;
@@ -136,7 +136,7 @@ impl Transactor {
     }
 
     /// Notes what came of a request that was sent when `newest` was the latest identity. `None`: it is to be repeated.
-    fn judge_answer(&mut self, what: &str, code: Option<i16>, newest: Identity, again: &[i16]) -> Option<Fate> {
+    fn check_response(&mut self, what: &str, code: Option<i16>, newest: Identity, again: &[i16]) -> Option<Fate> {
         note!(self.client, "{what}: {code:?}");
         let Some(code) = code else {
             self.is_unsure = true;
@@ -186,11 +186,12 @@ impl Transactor {
             let newest = self.newest();
             let request = requests::produce(named, partition, -1, batch.clone());
             let request = request.with_transactional_id(Some(self.transactional_id()));
-            let answer = self.client.ask(leader, named.produce_version(), request).await;
-            let answered = answer.as_ref().and_then(|answer| answer.responses.first()?.partition_responses.first());
+            let response = self.client.ask(leader, named.produce_version(), request).await;
+            let answered =
+                response.as_ref().and_then(|response| response.responses.first()?.partition_responses.first());
             let code = answered.map(|partition| partition.error_code);
             let again = [&NOT_LEADING[..], &[code::NOT_ENOUGH_AFTER_APPEND]].concat();
-            if let Some(fate) = self.judge_answer("a transactional record", code, newest, &again) {
+            if let Some(fate) = self.check_response("a transactional record", code, newest, &again) {
                 if fate == Fate::Done {
                     self.sequences[partition as usize] += 1;
                     self.client.run.checkers().transactions.acknowledged(name, partition, record);
@@ -210,8 +211,8 @@ impl Transactor {
             .with_v3_and_below_producer_id(ProducerId(self.identity.0))
             .with_v3_and_below_producer_epoch(self.identity.1)
             .with_v3_and_below_topics(vec![topic]);
-        self.query_coordinator("AddPartitionsToTxn", 3, request, |answer| {
-            let topic = answer.results_by_topic_v3_and_below.first();
+        self.query_coordinator("AddPartitionsToTxn", 3, request, |response| {
+            let topic = response.results_by_topic_v3_and_below.first();
             topic.and_then(|topic| topic.results_by_partition.first()).map_or(-1, |result| result.partition_error_code)
         })
         .await
@@ -230,16 +231,16 @@ impl Transactor {
         while self.client.run.now_ms() < deadline_ms {
             let newest = self.newest();
             let epoch = self.coordinator_epoch();
-            let answer = self.client.ask(self.coordinator, version, request.clone()).await;
+            let response = self.client.ask(self.coordinator, version, request.clone()).await;
             let is_deposed = epoch.is_none() || epoch != self.coordinator_epoch();
-            if is_deposed && answer.as_ref().map(code) == Some(code::INVALID_PRODUCER_ID_MAPPING) {
+            if is_deposed && response.as_ref().map(code) == Some(code::INVALID_PRODUCER_ID_MAPPING) {
                 // As in Kafka, a coordinator that is unaware of its successor does not know the successor's producers.
                 note!(self.client, "{what}: a deposed coordinator does not know the producer");
                 return None;
             }
             let again = [&COORDINATOR_ERRORS[..], &[code::UNKNOWN_TOPIC]].concat();
-            match self.judge_answer(what, answer.as_ref().map(code), newest, &again) {
-                Some(Fate::Done) => return answer,
+            match self.check_response(what, response.as_ref().map(code), newest, &again) {
+                Some(Fate::Done) => return response,
                 Some(Fate::Refused) => return None,
                 None => {
                     self.client.rest(100).await;
@@ -258,7 +259,7 @@ impl Transactor {
                 .with_producer_id(ProducerId(self.identity.0))
                 .with_producer_epoch(self.identity.1)
                 .with_group_id(GroupId(text(self.id)));
-            if self.query_coordinator("AddOffsetsToTxn", 3, request, |answer| answer.error_code).await.is_none() {
+            if self.query_coordinator("AddOffsetsToTxn", 3, request, |response| response.error_code).await.is_none() {
                 return Fate::Refused;
             }
         }
@@ -279,11 +280,11 @@ impl Transactor {
             };
             let newest = self.newest();
             let version = if self.keeps_epoch { 3 } else { 5 };
-            let answer = self.client.ask(node, version, request.clone()).await;
-            let answered = answer.as_ref().and_then(|answer| answer.topics.first()?.partitions.first());
+            let response = self.client.ask(node, version, request.clone()).await;
+            let answered = response.as_ref().and_then(|response| response.topics.first()?.partitions.first());
             let again = [&COORDINATOR_ERRORS[..], &[code::UNKNOWN_TOPIC]].concat();
             let code = answered.map(|partition| partition.error_code);
-            if let Some(fate) = self.judge_answer("TxnOffsetCommit", code, newest, &again) {
+            if let Some(fate) = self.check_response("TxnOffsetCommit", code, newest, &again) {
                 if fate == Fate::Done {
                     self.client.run.checkers().transactions.offset_acknowledged(name);
                 }
@@ -306,12 +307,13 @@ impl Transactor {
             .with_producer_epoch(self.identity.1)
             .with_committed(committed);
         let version = if self.keeps_epoch { 3 } else { 5 };
-        let Some(answer) = self.query_coordinator("EndTxn", version, request, |answer| answer.error_code).await else {
+        let Some(response) = self.query_coordinator("EndTxn", version, request, |response| response.error_code).await
+        else {
             return false;
         };
         self.client.run.checkers().transactions.ended(name, committed);
         if !self.keeps_epoch {
-            self.identity = (answer.producer_id.0, answer.producer_epoch);
+            self.identity = (response.producer_id.0, response.producer_epoch);
             self.sequences = [0; LEDGER.1 as usize];
         }
         true

@@ -294,8 +294,8 @@ fn fill(client: &mut Client) {
     commit(client, "readers", &plain, 7);
     let op = OpData::default().with_key(asks::text("producer_byte_rate")).with_value(1_048_576.0);
     let entry = EntryData::default().with_entity(entity()).with_ops(vec![op]);
-    let answer = client.call(1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
-    assert_eq!(answer.entries[0].error_code, code::NONE);
+    let response = client.call(1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
+    assert_eq!(response.entries[0].error_code, code::NONE);
 }
 
 fn compacted_records() -> BTreeMap<i64, String> {

@@ -40,8 +40,8 @@ fn a_logger_of_kafka_changes_what_is_logged() {
         .with_resource_type(BROKER_LOGGER)
         .with_resource_name(text(&node.to_string()))
         .with_configs(vec![level]);
-    let answer = client.call(1, &IncrementalAlterConfigsRequest::default().with_resources(vec![loggers]));
-    assert_eq!(answer.responses[0].error_code, 0);
+    let response = client.call(1, &IncrementalAlterConfigsRequest::default().with_resources(vec![loggers]));
+    assert_eq!(response.responses[0].error_code, 0);
     client.topic("orders", 1, &[]);
     let log = broker.into_log();
     let (before, after) = log.split_at(log.iter().position(|line| line.contains("log level changed")).unwrap());

@@ -39,9 +39,9 @@ fn a_move_survives_kills() {
     arrival(&mut client, &topic, 0, &to);
     let mut at = 0;
     while at < end {
-        let answer = client.fetch(&topic, 0, at);
-        assert_eq!((answer.error_code, answer.high_watermark), (code::NONE, end));
-        for batch in batches(&answer.records.unwrap_or_default()) {
+        let response = client.fetch(&topic, 0, at);
+        assert_eq!((response.error_code, response.high_watermark), (code::NONE, end));
+        for batch in batches(&response.records.unwrap_or_default()) {
             assert_eq!(base_offset(&batch), at);
             at += 1;
         }

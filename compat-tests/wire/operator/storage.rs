@@ -73,8 +73,8 @@ fn a_broker_begins_with_the_levels_that_were_chosen() {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(asks::text("operator"))
         .with_client_software_version(asks::text("1"));
-    let answer = client.call(4, &request);
-    let level = answer.finalized_features.iter().find(|feature| &*feature.name == "metadata.version").unwrap();
+    let response = client.call(4, &request);
+    let level = response.finalized_features.iter().find(|feature| &*feature.name == "metadata.version").unwrap();
     assert_eq!(level.max_version_level, 25, "4.0-IV3");
     assert_eq!(client.call(12, &asks::metadata(12, &[])).cluster_id.as_deref(), Some(ID));
     broker.stop();

@@ -147,8 +147,8 @@ fn stored(client: &mut Client, topic: &Topic, partition: i32) -> BTreeMap<i64, B
     // The start of the log; a partition that cannot tell it is not readable either.
     let (_, mut from, _) = client.offset_at(topic, partition, -2);
     loop {
-        let answer = client.fetch(topic, partition, from);
-        let batches = batches(&answer.records.unwrap_or_default());
+        let response = client.fetch(topic, partition, from);
+        let batches = batches(&response.records.unwrap_or_default());
         let Some(last) = batches.last() else { return found };
         let Ok(header) = BatchHeader::parse(last) else { panic!("{topic:?}-{partition}: no batch: {last:?}") };
         from = header.next_offset();

@@ -28,7 +28,7 @@ fn every_api_is_answered_with_the_error_of_a_fault() {
             let mut client = broker.client();
             let effect = FaultEffect::Error { code: ERROR, topic: None };
             faults.add(RequestFault { api_key: api.key, effect, node: None, client_id: None, left: Some(1) });
-            let answer = match api.name {
+            let response = match api.name {
                 // The samples have acks=0, come from a follower, or name their topic in two ways.
                 "Produce" => {
                     let topic = Topic { id: topic_id, ..named(OPEN) };
@@ -44,9 +44,9 @@ fn every_api_is_answered_with_the_error_of_a_fault() {
                 "Metadata" => ask(&mut client, version, asks::metadata(version, &[OPEN])),
                 _ => ask_sample(&mut client, api, version, topic_id),
             };
-            let is_shown = answer.split([' ', ',', '[', ']']).any(|code| code == ERROR.code().to_string());
+            let is_shown = response.split([' ', ',', '[', ']']).any(|code| code == ERROR.code().to_string());
             if !is_shown || faults.list()[0].hits != 1 {
-                missed.push(format!("{} v{version}: {answer}", api.name));
+                missed.push(format!("{} v{version}: {response}", api.name));
             }
             faults.clear();
         }

@@ -103,8 +103,8 @@ fn versions(api: &Api) -> BTreeSet<i16> {
 
 /// The first answer that does not say that a coordinator is loading, not available or elsewhere.
 fn when_coordinated(ask: impl FnMut() -> String) -> String {
-    let is_early = |answer: &String| answer.split([' ', '[', ']']).any(|code| ["14", "15", "16"].contains(&code));
-    std::iter::repeat_with(ask).take(1_000_000).find(|answer| !is_early(answer)).expect("a coordinator")
+    let is_early = |response: &String| response.split([' ', '[', ']']).any(|code| ["14", "15", "16"].contains(&code));
+    std::iter::repeat_with(ask).take(1_000_000).find(|response| !is_early(response)).expect("a coordinator")
 }
 
 /// Shows the answer to a sample request.
@@ -140,8 +140,8 @@ fn sweep(connect: &dyn Fn(bool) -> Client) -> String {
         await_acls(&mut admin, granted);
         for (api, version) in apis.iter().flat_map(|api| versions(api).into_iter().map(move |version| (api, version))) {
             let mut client = log_in(connect(!api.scope.covers(false)), "able");
-            let answer = when_coordinated(|| ask_sample(&mut client, api, version, topic_id));
-            writeln!(text, "{} v{version}, {step}: {answer}", api.name).unwrap();
+            let response = when_coordinated(|| ask_sample(&mut client, api, version, topic_id));
+            writeln!(text, "{} v{version}, {step}: {response}", api.name).unwrap();
         }
     }
     text

@@ -95,10 +95,10 @@ pub fn consumer_group_describe(lab: &mut Lab, version: i16) {
     let request = ConsumerGroupDescribeRequest::default()
         .with_group_ids(vec![group_id(&group), group_id("nobody")])
         .with_include_authorized_operations(true);
-    let answer = lab.client.call(version, &request);
-    assert_eq!((answer.throttle_time_ms, answer.groups.len()), (0, 2));
-    let found = &answer.groups[0];
-    let missing = &answer.groups[1];
+    let response = lab.client.call(version, &request);
+    assert_eq!((response.throttle_time_ms, response.groups.len()), (0, 2));
+    let found = &response.groups[0];
+    let missing = &response.groups[1];
     assert_eq!((found.error_code, &*found.assignor_name, found.members.len()), (code::NONE, "uniform", 1));
     assert!(found.authorized_operations > 0 && found.group_epoch >= 1);
     let member = &found.members[0];
@@ -120,10 +120,10 @@ fn share_beat(group: &str, topic: &Topic, epoch: i32) -> ShareGroupHeartbeatRequ
 fn join_share_group(lab: &mut Lab, version: i16, group: &str, topic: &Topic) -> i32 {
     let mut epoch = JOINS;
     loop {
-        let answer = lab.client.call(version, &share_beat(group, topic, epoch));
-        assert_eq!((answer.error_code, answer.heartbeat_interval_ms), (code::NONE, 5000));
-        epoch = answer.member_epoch;
-        let assigned = answer.assignment.map(|assigned| assigned.topic_partitions).unwrap_or_default();
+        let response = lab.client.call(version, &share_beat(group, topic, epoch));
+        assert_eq!((response.error_code, response.heartbeat_interval_ms), (code::NONE, 5000));
+        epoch = response.member_epoch;
+        let assigned = response.assignment.map(|assigned| assigned.topic_partitions).unwrap_or_default();
         if let Some(only) = assigned.first() {
             assert_eq!((only.topic_id, &*only.partitions), (topic.id, &[0, 1][..]));
             return epoch;
@@ -149,11 +149,11 @@ pub fn share_group_describe(lab: &mut Lab, version: i16) {
     lab.client.coordinator(&other);
     assert_eq!(lab.client.call(1, &beat(&other, &topic, JOINS)).error_code, code::NONE);
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(&group), group_id(&other)]);
-    let answer = lab.client.call(version, &request);
-    let found = &answer.groups[0];
+    let response = lab.client.call(version, &request);
+    let found = &response.groups[0];
     assert_eq!((found.error_code, &*found.group_state, &*found.assignor_name), (code::NONE, "Stable", "simple"));
     assert_eq!(found.members[0].assignment.topic_partitions[0].topic_name, topic.wire());
-    assert_eq!(answer.groups[1].error_code, code::GROUP_ID_NOT_FOUND);
+    assert_eq!(response.groups[1].error_code, code::GROUP_ID_NOT_FOUND);
 }
 
 /// A member that reads one topic.
@@ -194,10 +194,10 @@ pub fn streams_beat(group: &str, topic: &Topic, epoch: i32) -> StreamsGroupHeart
 fn join_streams_group(lab: &mut Lab, version: i16, group: &str, topic: &Topic) -> i32 {
     let mut epoch = JOINS;
     loop {
-        let answer = lab.client.call(version, &streams_beat(group, topic, epoch));
-        assert_eq!((answer.error_code, answer.heartbeat_interval_ms), (code::NONE, 5000), "{answer:?}");
-        epoch = answer.member_epoch;
-        if let Some([SubtopologyTasks { subtopology, partitions, .. }]) = answer.active_tasks.as_deref() {
+        let response = lab.client.call(version, &streams_beat(group, topic, epoch));
+        assert_eq!((response.error_code, response.heartbeat_interval_ms), (code::NONE, 5000), "{response:?}");
+        epoch = response.member_epoch;
+        if let Some([SubtopologyTasks { subtopology, partitions, .. }]) = response.active_tasks.as_deref() {
             assert_eq!((&**subtopology, &**partitions), ("0", &[0, 1][..]));
             return epoch;
         }
@@ -223,13 +223,13 @@ pub fn streams_group_describe(lab: &mut Lab, version: i16) {
         include_authorized_operations: true,
         include_topology_description: version >= 1,
     };
-    let answer = lab.client.call(version, &request);
-    let found = &answer.groups[0];
+    let response = lab.client.call(version, &request);
+    let found = &response.groups[0];
     assert_eq!((found.error_code, &*found.group_state, found.members.len()), (code::NONE, "Stable", 1));
     assert!(found.topics().map(|name| &**name).eq([topic.name.as_str()]));
     assert_eq!(found.members[0].assignment.active, found.members[0].target_assignment.active);
     assert_eq!(found.topology_description_status, i8::from(version >= 1), "it is not stored");
-    assert_eq!(answer.groups[1].error_code, code::GROUP_ID_NOT_FOUND);
+    assert_eq!(response.groups[1].error_code, code::GROUP_ID_NOT_FOUND);
 }
 
 /// StreamsGroupTopologyDescriptionUpdate 93: refused, because no plugin keeps descriptions.
@@ -240,9 +240,9 @@ pub fn streams_group_topology_description_update(lab: &mut Lab, version: i16) {
         topology_epoch: 1,
         topology: SentTopology { subtopologies: Vec::new(), global_stores: Vec::new() },
     };
-    let answer = lab.client.call(version, &request);
+    let response = lab.client.call(version, &request);
     let why = "The broker has no streams group topology description plugin configured.";
-    assert_eq!((answer.error_code, answer.error_message.as_deref()), (code::UNSUPPORTED_VERSION, Some(why)));
+    assert_eq!((response.error_code, response.error_message.as_deref()), (code::UNSUPPORTED_VERSION, Some(why)));
 }
 
 /// A share group without members that has read from a topic.
@@ -262,8 +262,8 @@ pub fn served_share_group(lab: &mut Lab) -> (Topic, String) {
     let (topic, group) = left_share_group(lab);
     assert_eq!(alter(lab, 0, &group, &topic, 0).0, code::NONE);
     for (epoch, said) in [(0, None), (1, Some((0, 0, ACCEPT))), (2, Some((1, 1, REJECT)))] {
-        let answer = lab.client.call(1, &fetch(&group, &topic, epoch, said));
-        assert_eq!(answer.responses[0].partitions[0].acknowledge_error_code, code::NONE);
+        let response = lab.client.call(1, &fetch(&group, &topic, epoch, said));
+        assert_eq!(response.responses[0].partitions[0].acknowledge_error_code, code::NONE);
     }
     (topic, group)
 }
@@ -277,9 +277,10 @@ fn alter(lab: &mut Lab, version: i16, group: &str, topic: &Topic, offset: i64) -
         .with_partitions(vec![partition(0), partition(9)]);
     let request =
         AlterShareGroupOffsetsRequest::default().with_group_id(group_id(group)).with_topics(vec![topic.clone()]);
-    let answer = lab.client.call(version, &request);
-    let codes = answer.responses.iter().flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code));
-    (answer.error_code, codes.collect())
+    let response = lab.client.call(version, &request);
+    let codes =
+        response.responses.iter().flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code));
+    (response.error_code, codes.collect())
 }
 
 /// Where the group is in partition 0, and how many records it has left there.
@@ -287,8 +288,8 @@ fn progress(lab: &mut Lab, version: i16, group: &str, topic: &Topic) -> (i64, Op
     let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(topic.wire()).with_partitions(vec![0]);
     let requested =
         DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_id(group)).with_topics(Some(vec![topic]));
-    let answer = lab.client.call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested]));
-    let group = &answer.groups[0];
+    let response = lab.client.call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested]));
+    let group = &response.groups[0];
     let partition = &group.topics[0].partitions[0];
     assert_eq!((group.error_code, partition.error_code), (code::NONE, code::NONE));
     (partition.start_offset, bridge::carried_i64(&partition.unknown_tagged_fields, bridge::LAG))
@@ -300,8 +301,8 @@ pub fn describe_share_group_offsets(lab: &mut Lab, version: i16) {
     assert_eq!(alter(lab, 0, &group, &topic, 1).0, code::NONE);
     assert_eq!(progress(lab, version, &group, &topic), (1, (version >= 1).then_some(2)));
     let all = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_id(&group)).with_topics(None);
-    let answer = lab.client.call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![all]));
-    let topics = &answer.groups[0].topics;
+    let response = lab.client.call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![all]));
+    let topics = &response.groups[0].topics;
     assert_eq!((topics.len(), topics[0].topic_id, topics[0].partitions.len()), (1, topic.id, 2));
 }
 
@@ -321,9 +322,9 @@ pub fn delete_share_group_offsets(lab: &mut Lab, version: i16) {
     let request =
         DeleteShareGroupOffsetsRequest::default().with_group_id(group_id(&group)).with_topics(topics.to_vec());
     for expected in [code::NONE, code::UNKNOWN_TOPIC_OR_PARTITION] {
-        let answer = lab.client.call(version, &request);
-        let codes: Vec<i16> = answer.responses.iter().map(|topic| topic.error_code).collect();
-        assert_eq!((answer.error_code, codes), (code::NONE, vec![expected, code::UNKNOWN_TOPIC_OR_PARTITION]));
+        let response = lab.client.call(version, &request);
+        let codes: Vec<i16> = response.responses.iter().map(|topic| topic.error_code).collect();
+        assert_eq!((response.error_code, codes), (code::NONE, vec![expected, code::UNKNOWN_TOPIC_OR_PARTITION]));
     }
     assert_eq!(progress(lab, 0, &group, &topic).0, -1);
 }

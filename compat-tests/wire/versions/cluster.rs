@@ -209,9 +209,9 @@ pub fn update_features(lab: &mut Lab, version: i16) {
     let safe = 2;
     let unsafe_ = 3;
     assert_eq!(update("metadata.version", 33, upgrade, false), (code::NONE, String::new()));
-    let refused = |answer: (i16, String), end: &str| {
-        assert_eq!(answer.0, INVALID_UPDATE_VERSION, "{}", answer.1);
-        assert!(answer.1.ends_with(end), "{}", answer.1);
+    let refused = |reply: (i16, String), end: &str| {
+        assert_eq!(reply.0, INVALID_UPDATE_VERSION, "{}", reply.1);
+        assert!(reply.1.ends_with(end), "{}", reply.1);
     };
     let node = lab.broker.node();
     refused(

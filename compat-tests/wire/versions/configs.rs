@@ -253,10 +253,10 @@ pub fn alter(
         IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(validate_only);
     let response = client.call(version, &request);
     assert_eq!((response.throttle_time_ms, response.responses.len()), (0, 1));
-    let answer = &response.responses[0];
-    assert_eq!((answer.resource_type, answer.resource_name.as_str()), (kind, name));
-    assert_eq!(answer.error_message.is_some(), answer.error_code != code::NONE, "{:?}", answer.error_message);
-    answer.error_code
+    let reply = &response.responses[0];
+    assert_eq!((reply.resource_type, reply.resource_name.as_str()), (kind, name));
+    assert_eq!(reply.error_message.is_some(), reply.error_code != code::NONE, "{:?}", reply.error_message);
+    reply.error_code
 }
 
 /// AlterConfigs 33: these settings and no others.
@@ -273,10 +273,10 @@ pub fn alter_configs(lab: &mut Lab, version: i16) {
             .with_resource_name(text(name))
             .with_configs(settings.iter().map(config).collect());
         let request = AlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(validate);
-        let answer = client.call(version, &request).responses[0].clone();
-        assert_eq!((answer.resource_type, answer.resource_name.as_str()), (kind, name));
-        assert_eq!(answer.error_message.is_some(), answer.error_code != code::NONE, "{:?}", answer.error_message);
-        answer.error_code
+        let response = client.call(version, &request).responses[0].clone();
+        assert_eq!((response.resource_type, response.resource_name.as_str()), (kind, name));
+        assert_eq!(response.error_message.is_some(), response.error_code != code::NONE, "{:?}", response.error_message);
+        response.error_code
     };
     let sources = |client: &mut Client| {
         let shown = describe(client, 4, (TOPIC, &topic), Some(&["retention.ms", "segment.ms"]));

@@ -122,12 +122,12 @@ pub fn broker_heartbeat(lab: &mut Lab, version: i16) {
     let epoch = registered(lab, id, 1);
     assert_eq!(beat(lab, version, id, epoch + 1, false).error_code, STALE_BROKER_EPOCH);
     let behind = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(epoch);
-    let answer = lab.client.call(version, &behind.clone().with_current_metadata_offset(epoch - 1));
-    assert_eq!((answer.error_code, answer.is_caught_up, answer.is_fenced), (code::NONE, false, true));
-    let answer = beat(lab, version, id, epoch, true);
-    assert_eq!((answer.is_caught_up, answer.is_fenced), (true, true));
-    let answer = beat(lab, version, id, epoch, false);
-    assert_eq!((answer.is_caught_up, answer.is_fenced, answer.should_shut_down), (true, false, false));
+    let response = lab.client.call(version, &behind.clone().with_current_metadata_offset(epoch - 1));
+    assert_eq!((response.error_code, response.is_caught_up, response.is_fenced), (code::NONE, false, true));
+    let response = beat(lab, version, id, epoch, true);
+    assert_eq!((response.is_caught_up, response.is_fenced), (true, true));
+    let response = beat(lab, version, id, epoch, false);
+    assert_eq!((response.is_caught_up, response.is_fenced, response.should_shut_down), (true, false, false));
     if version >= 1 {
         let offline = behind.clone().with_current_metadata_offset(epoch).with_offline_log_dirs(vec![directory(id)]);
         assert_eq!(lab.client.call(version, &offline).error_code, code::NONE);
@@ -142,8 +142,8 @@ pub fn broker_heartbeat(lab: &mut Lab, version: i16) {
         assert_eq!(image.brokers.by_id(ottla::ids::BrokerId(id)).map(|broker| broker.cordoned_dirs.len()), Some(1));
     }
     let leaving = behind.with_current_metadata_offset(epoch).with_want_shut_down(true);
-    let answer = lab.client.call(version, &leaving);
-    assert_eq!((answer.error_code, answer.is_fenced, answer.should_shut_down), (code::NONE, true, true));
+    let response = lab.client.call(version, &leaving);
+    assert_eq!((response.error_code, response.is_fenced, response.should_shut_down), (code::NONE, true, true));
     unregister(lab, id);
 }
 

@@ -24,12 +24,12 @@ pub fn produce(lab: &mut Lab, version: i16) {
         } else {
             assert_eq!(answered.name, topic.wire());
         }
-        let answer = &answered.partition_responses[0];
-        assert_eq!((answer.index, answer.error_code), (1, code::NONE));
-        assert_eq!((answer.base_offset, answer.log_append_time_ms), (2 * round as i64, -1));
-        assert_eq!(answer.log_start_offset, if version >= 5 { 0 } else { -1 });
-        assert_eq!((answer.record_errors.len(), answer.error_message.as_ref()), (0, None));
-        assert_eq!(answer.current_leader.leader_id.0, -1);
+        let reply = &answered.partition_responses[0];
+        assert_eq!((reply.index, reply.error_code), (1, code::NONE));
+        assert_eq!((reply.base_offset, reply.log_append_time_ms), (2 * round as i64, -1));
+        assert_eq!(reply.log_start_offset, if version >= 5 { 0 } else { -1 });
+        assert_eq!((reply.record_errors.len(), reply.error_message.as_ref()), (0, None));
+        assert_eq!(reply.current_leader.leader_id.0, -1);
     }
     for reader in 4..=18 {
         let response = lab.client.call(reader, &asks::fetch(reader, &topic, &[(1, 0)]));
@@ -162,9 +162,9 @@ pub fn delete_records(lab: &mut Lab, version: i16) {
     ];
     for (before, error, low_watermark) in table {
         let response = lab.client.call(version, &asks::delete_records(&topic, 0, before));
-        let answer = &response.topics[0].partitions[0];
+        let reply = &response.topics[0].partitions[0];
         assert_eq!(response.topics[0].name, topic.wire());
-        assert_eq!((answer.error_code, answer.low_watermark), (error, low_watermark), "before {before}");
+        assert_eq!((reply.error_code, reply.low_watermark), (error, low_watermark), "before {before}");
         let start = lab.client.offset_at(&topic, 0, -2);
         assert_eq!(start.1, if low_watermark < 0 { 4 } else { low_watermark });
     }
@@ -206,8 +206,8 @@ pub fn offset_for_leader_epoch(lab: &mut Lab, version: i16) {
         let request = OffsetForLeaderEpochRequest::default().with_topics(vec![wanted]);
         let response: OffsetForLeaderEpochResponse = lab.client.call(version, &request);
         assert_eq!(response.topics[0].topic, topic.wire());
-        let answer = &response.topics[0].partitions[0];
-        (answer.error_code, answer.leader_epoch, answer.end_offset)
+        let reply = &response.topics[0].partitions[0];
+        (reply.error_code, reply.leader_epoch, reply.end_offset)
     };
     assert_eq!(ask(0, epoch, -1), (code::NONE, epoch, 3));
     assert_eq!(ask(0, epoch, epoch), (code::NONE, epoch, 3));

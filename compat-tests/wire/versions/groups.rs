@@ -145,16 +145,16 @@ fn fetch_many(lab: &mut Lab, version: i16, (topic, group): (&Topic, &str), found
     let response = lab.client.call(version, &OffsetFetchRequest::default().with_groups(groups));
     let answered: Vec<&str> = response.groups.iter().map(|group| group.group_id.as_str()).collect();
     assert_eq!(answered, [group, "nobody", group]);
-    for (answer, known) in response.groups.iter().zip([found, &[], &found[..1]]) {
-        assert_eq!((answer.error_code, answer.topics.len()), (code::NONE, 1));
-        let partitions = &answer.topics[0].partitions;
+    for (reply, known) in response.groups.iter().zip([found, &[], &found[..1]]) {
+        assert_eq!((reply.error_code, reply.topics.len()), (code::NONE, 1));
+        let partitions = &reply.topics[0].partitions;
         assert_eq!(partitions.len(), if known.is_empty() { 2 } else { known.len() });
         for (at, (index, offset, epoch, note)) in partitions.iter().zip(known) {
             assert_eq!((at.partition_index, at.committed_offset, at.error_code), (*index, *offset, code::NONE));
             assert_eq!((at.committed_leader_epoch, at.metadata.as_deref()), (*epoch, Some(&**note)));
         }
         assert!(!known.is_empty() || partitions.iter().all(|at| at.committed_offset == -1));
-        assert_eq!(answer.topics[0].unknown_tagged_fields, aside(version, topic));
+        assert_eq!(reply.topics[0].unknown_tagged_fields, aside(version, topic));
     }
     if version >= TOPIC_IDS {
         let wanted = OffsetFetchRequestTopics::default().with_partition_indexes(vec![4]);
@@ -299,10 +299,13 @@ pub fn sync_group(lab: &mut Lab, version: i16) {
         }
         ask.with_protocol_type(Some(text("consumer"))).with_protocol_name(Some(text("range")))
     };
-    let answer = client.call(version, &ask());
-    assert_eq!((answer.error_code, answer.throttle_time_ms, &answer.assignment[..]), (code::NONE, 0, &b"share"[..]));
-    assert_eq!(answer.protocol_type.as_deref(), if version >= 5 { Some("consumer") } else { None });
-    assert_eq!(answer.protocol_name.as_deref(), if version >= 5 { Some("range") } else { None });
+    let response = client.call(version, &ask());
+    assert_eq!(
+        (response.error_code, response.throttle_time_ms, &response.assignment[..]),
+        (code::NONE, 0, &b"share"[..])
+    );
+    assert_eq!(response.protocol_type.as_deref(), if version >= 5 { Some("consumer") } else { None });
+    assert_eq!(response.protocol_name.as_deref(), if version >= 5 { Some("range") } else { None });
     let mut refusals = vec![
         (ask().with_group_id(group_id("")), code::INVALID_GROUP_ID),
         (ask().with_group_id(group_id("nobody")), code::UNKNOWN_MEMBER_ID),
@@ -340,8 +343,8 @@ pub fn heartbeat(lab: &mut Lab, version: i16) {
         table.push((named(ask().with_member_id(text("stranger")), "instance"), code::FENCED_INSTANCE_ID));
     }
     for (request, expected) in table {
-        let answer = lab.client.call(version, &request);
-        assert_eq!((answer.error_code, answer.throttle_time_ms), (expected, 0), "{request:?}");
+        let response = lab.client.call(version, &request);
+        assert_eq!((response.error_code, response.throttle_time_ms), (expected, 0), "{request:?}");
     }
 }
 
@@ -373,11 +376,8 @@ pub fn leave_group(lab: &mut Lab, version: i16) {
     let codes: Vec<i16> = response.members.iter().map(|member| member.error_code).collect();
     let unknown = code::UNKNOWN_MEMBER_ID;
     assert_eq!(codes, [unknown, code::FENCED_INSTANCE_ID, unknown, code::NONE, unknown]);
-    for (requested, answer) in members.iter().zip(&response.members) {
-        assert_eq!(
-            (&answer.member_id, &answer.group_instance_id),
-            (&requested.member_id, &requested.group_instance_id)
-        );
+    for (requested, reply) in members.iter().zip(&response.members) {
+        assert_eq!((&reply.member_id, &reply.group_instance_id), (&requested.member_id, &requested.group_instance_id));
     }
     let nameless = client.call(version, &request.with_group_id(group_id("")));
     assert_eq!((nameless.error_code, nameless.members.len()), (code::INVALID_GROUP_ID, 0));

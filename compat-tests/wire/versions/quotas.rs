@@ -33,15 +33,15 @@ fn call(client: &mut Client, version: i16, entries: Vec<EntryData>, validate_onl
 
 /// Alters the quotas of one entity; its error code and message.
 fn alter(client: &mut Client, version: i16, entity: Entity<'_>, changes: Changes<'_>) -> (i16, Option<String>) {
-    let answers = call(client, version, vec![entry(entity, changes)], false);
-    let [answer] = &answers[..] else { panic!("one answer: {answers:?}") };
+    let responses = call(client, version, vec![entry(entity, changes)], false);
+    let [response] = &responses[..] else { panic!("one answer: {responses:?}") };
     let mut named: Vec<_> =
-        answer.entity.iter().map(|part| (part.entity_type.as_str(), part.entity_name.as_deref())).collect();
+        response.entity.iter().map(|part| (part.entity_type.as_str(), part.entity_name.as_deref())).collect();
     let mut given = entity.to_vec();
     named.sort_unstable();
     given.sort_unstable();
     assert_eq!(named, given);
-    (answer.error_code, answer.error_message.as_ref().map(ToString::to_string))
+    (response.error_code, response.error_message.as_ref().map(ToString::to_string))
 }
 
 /// Alters the quotas of one entity, which must be taken.
@@ -186,7 +186,7 @@ pub fn alter_client_quotas(lab: &mut Lab, version: i16) {
     }
     let other: Entity<'_> = &[("user", Some("v"))];
     let several = call(client, version, vec![entry(user, rate), entry(other, rate), entry(user, rate)], false);
-    let codes: Vec<i16> = several.iter().map(|answer| answer.error_code).collect();
+    let codes: Vec<i16> = several.iter().map(|response| response.error_code).collect();
     assert_eq!(codes, [code::INVALID_REQUEST, code::NONE], "an entity answers once, and for itself");
     assert_eq!(describe_quotas(client), [left[0], "user:v producer_byte_rate=1000000000"]);
     assert_eq!(alter(client, version, user, &[("request_percentage", None)]), (code::NONE, None));

@@ -84,8 +84,8 @@ pub fn share_fetch(lab: &mut Lab, version: i16) {
     let wrong = lab.client.call(version, &fetch(&group, &topic, 5, None));
     assert_eq!(wrong.error_code, INVALID_SHARE_SESSION_EPOCH);
     let accepted = lab.client.call(version, &fetch(&group, &topic, 1, Some((0, 0, 1))));
-    let answer = &accepted.responses[0].partitions[0];
-    assert_eq!((answer.acknowledge_error_code, answer.acquired_records.len()), (code::NONE, 0));
+    let response = &accepted.responses[0].partitions[0];
+    assert_eq!((response.acknowledge_error_code, response.acquired_records.len()), (code::NONE, 0));
     let foreign = lab.client.call(version, &fetch(&group, &topic, 2, Some((1, 9, 1))));
     assert_eq!(foreign.responses[0].partitions[0].acknowledge_error_code, code::INVALID_REQUEST);
     let closed = lab.client.call(version, &fetch(&group, &topic, -1, None));
@@ -137,12 +137,12 @@ pub fn share_acknowledge(lab: &mut Lab, version: i16) {
             .with_member_id(Some(text("member")))
             .with_share_session_epoch(epoch)
             .with_topics(vec![topic]);
-        let answer = lab.client.call(version, &request);
-        let lock_ms = bridge::carried_i32(&answer.unknown_tagged_fields, bridge::ACQUISITION_LOCK_TIMEOUT);
-        let expected = (version >= 2).then_some(if answer.error_code == code::NONE { 30_000 } else { 0 });
+        let response = lab.client.call(version, &request);
+        let lock_ms = bridge::carried_i32(&response.unknown_tagged_fields, bridge::ACQUISITION_LOCK_TIMEOUT);
+        let expected = (version >= 2).then_some(if response.error_code == code::NONE { 30_000 } else { 0 });
         assert_eq!(lock_ms, expected);
-        let code = answer.responses.first().map_or(answer.error_code, |topic| topic.partitions[0].error_code);
-        (answer.error_code, code)
+        let code = response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code);
+        (response.error_code, code)
     };
     assert_eq!(ask(lab, 1, (0, 0, 1)).0, SHARE_SESSION_NOT_FOUND);
     assert_eq!(ask(lab, 0, (0, 0, 1)).0, INVALID_SHARE_SESSION_EPOCH);
@@ -176,8 +176,8 @@ fn read(lab: &mut Lab, group: &str, topic: &Topic, leader_epoch: i32) -> (i16, i
     let partition = PartitionData::default().with_leader_epoch(leader_epoch);
     let data = ReadStateData::default().with_topic_id(topic.id).with_partitions(vec![partition]);
     let request = ReadShareGroupStateRequest::default().with_group_id(text(group)).with_topics(vec![data]);
-    let answer = lab.client.call(0, &request).results[0].partitions[0].clone();
-    (answer.error_code, answer.state_epoch, answer.start_offset)
+    let response = lab.client.call(0, &request).results[0].partitions[0].clone();
+    (response.error_code, response.state_epoch, response.start_offset)
 }
 
 /// ReadShareGroupState 84: a new leader fences the ones before.
@@ -232,11 +232,11 @@ pub fn read_share_group_state_summary(lab: &mut Lab, version: i16) {
     assert_eq!(write(lab, 1, &group, &topic, (4, 6)), code::NONE);
     let data = ReadStateSummaryData::default().with_topic_id(topic.id).with_partitions(vec![PartitionData::default()]);
     let request = ReadShareGroupStateSummaryRequest::default().with_group_id(text(&group)).with_topics(vec![data]);
-    let answer = lab.client.call(version, &request).results[0].partitions[0].clone();
+    let response = lab.client.call(version, &request).results[0].partitions[0].clone();
     assert_eq!(
-        (answer.error_code, answer.state_epoch, answer.leader_epoch, answer.start_offset),
+        (response.error_code, response.state_epoch, response.leader_epoch, response.start_offset),
         (code::NONE, 1, 4, 6)
     );
-    let complete = bridge::carried_i32(&answer.unknown_tagged_fields, bridge::DELIVERY_COMPLETE_COUNT);
+    let complete = bridge::carried_i32(&response.unknown_tagged_fields, bridge::DELIVERY_COMPLETE_COUNT);
     assert_eq!(complete, (version >= 1).then_some(2));
 }

@@ -189,25 +189,25 @@ pub fn delete_topics(lab: &mut Lab, version: i16) {
     };
     let response = lab.client.call(version, &names(&[&one.name, "nowhere"]));
     assert_eq!((response.throttle_time_ms, response.responses.len()), (0, 2));
-    for answer in &response.responses {
-        let is_known = answer.name.as_ref().is_some_and(|name| name.as_str() == one.name);
+    for reply in &response.responses {
+        let is_known = reply.name.as_ref().is_some_and(|name| name.as_str() == one.name);
         let expected = if is_known { code::NONE } else { code::UNKNOWN_TOPIC_OR_PARTITION };
-        assert_eq!(answer.error_code, expected);
-        assert_eq!(answer.topic_id, if is_known && version >= 6 { one.id } else { Uuid::nil() });
+        assert_eq!(reply.error_code, expected);
+        assert_eq!(reply.topic_id, if is_known && version >= 6 { one.id } else { Uuid::nil() });
     }
     assert_eq!(lab.client.describe(&one.name).error_code, code::UNKNOWN_TOPIC_OR_PARTITION);
     let twice = lab.client.call(version, &names(&[&other.name, &other.name]));
-    assert!(twice.responses.iter().all(|answer| answer.error_code == code::INVALID_REQUEST), "{twice:?}");
+    assert!(twice.responses.iter().all(|reply| reply.error_code == code::INVALID_REQUEST), "{twice:?}");
     if version >= 6 {
         let state =
             |name: Option<&str>, id| DeleteTopicState::default().with_name(name.map(topic_name)).with_topic_id(id);
         let states = vec![state(None, other.id), state(None, one.id), state(Some("x"), Uuid::from_u128(9))];
         let request = DeleteTopicsRequest::default().with_timeout_ms(30_000).with_topics(states);
-        let mut answers: Vec<_> = lab.client.call(version, &request).responses;
-        answers.sort_by_key(|answer| answer.error_code);
-        let codes: Vec<i16> = answers.iter().map(|answer| answer.error_code).collect();
+        let mut replies: Vec<_> = lab.client.call(version, &request).responses;
+        replies.sort_by_key(|reply| reply.error_code);
+        let codes: Vec<i16> = replies.iter().map(|reply| reply.error_code).collect();
         assert_eq!(codes, [code::NONE, code::INVALID_REQUEST, code::UNKNOWN_TOPIC_ID]);
-        assert_eq!(answers[0].name.as_ref().map(|name| name.as_str()), Some(&*other.name), "the name is filled in");
+        assert_eq!(replies[0].name.as_ref().map(|name| name.as_str()), Some(&*other.name), "the name is filled in");
         assert_eq!(lab.client.describe(&other.name).error_code, code::UNKNOWN_TOPIC_OR_PARTITION);
     }
 }
@@ -227,10 +227,10 @@ pub fn create_partitions(lab: &mut Lab, version: i16) {
             .with_timeout_ms(30_000)
             .with_validate_only(validate_only);
         let response = lab.client.call(version, &request);
-        let answer = &response.results[0];
-        assert_eq!((response.throttle_time_ms, answer.name.as_str()), (0, name));
-        assert_eq!(answer.error_message.is_some(), answer.error_code != code::NONE, "{:?}", answer.error_message);
-        answer.error_code
+        let reply = &response.results[0];
+        assert_eq!((response.throttle_time_ms, reply.name.as_str()), (0, name));
+        assert_eq!(reply.error_message.is_some(), reply.error_code != code::NONE, "{:?}", reply.error_message);
+        reply.error_code
     };
     assert_eq!(grow(&topic.name, 4, None, true), code::NONE);
     assert_eq!(grow(&topic.name, 3, None, false), code::NONE);

@@ -41,11 +41,11 @@ pub fn add_partitions_to_txn(lab: &mut Lab, version: i16) {
             let transaction = transaction.with_producer_id(ProducerId(producer.id)).with_producer_epoch(epoch);
             request.with_transactions(vec![transaction.with_verify_only(verify_only)])
         };
-        let answer = lab.client.call(version, &request);
-        assert_eq!((answer.throttle_time_ms, answer.error_code), (0, code::NONE));
+        let response = lab.client.call(version, &request);
+        assert_eq!((response.throttle_time_ms, response.error_code), (0, code::NONE));
         let topics = match version {
-            ..4 => answer.results_by_topic_v3_and_below,
-            _ => answer.results_by_transaction[0].topic_results.clone(),
+            ..4 => response.results_by_topic_v3_and_below,
+            _ => response.results_by_transaction[0].topic_results.clone(),
         };
         let partitions = topics.into_iter().flat_map(|topic| topic.results_by_partition);
         partitions.map(|partition| partition.partition_error_code).collect()
@@ -116,8 +116,8 @@ pub fn write_txn_markers(lab: &mut Lab, version: i16) {
     if version >= 2 {
         bridge::carry_i8(&mut marker.unknown_tagged_fields, bridge::TRANSACTION_VERSION, 2);
     }
-    let answer = lab.client.call(version, &WriteTxnMarkersRequest::default().with_markers(vec![marker.clone()]));
-    let written = &answer.markers[0];
+    let response = lab.client.call(version, &WriteTxnMarkersRequest::default().with_markers(vec![marker.clone()]));
+    let written = &response.markers[0];
     let codes: Vec<_> = written.topics[0].partitions.iter().map(|at| (at.partition_index, at.error_code)).collect();
     assert_eq!(written.producer_id.0, producer.id);
     assert_eq!(codes, [(0, code::NONE), (9, code::UNKNOWN_TOPIC_OR_PARTITION)]);
@@ -154,9 +154,9 @@ pub fn txn_offset_commit(lab: &mut Lab, version: i16) {
             .with_producer_id(ProducerId(producer.id))
             .with_producer_epoch(epoch)
             .with_topics(topics);
-        let answer = lab.client.call(version, &request);
-        assert_eq!(answer.throttle_time_ms, 0);
-        answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| at.error_code)).collect()
+        let response = lab.client.call(version, &request);
+        assert_eq!(response.throttle_time_ms, 0);
+        response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| at.error_code)).collect()
     };
     if version < 5 {
         let outside = if version < 4 { code::INVALID_TXN_STATE } else { code::TRANSACTION_ABORTABLE };
@@ -178,8 +178,8 @@ pub fn describe_transactions(lab: &mut Lab, version: i16) {
     let mut producer = producer(lab);
     assert_eq!(producer.write(&topic, 1, "x"), code::NONE);
     let ids = [&producer.name, "nobody"].map(transactional_id).to_vec();
-    let answer = lab.client.call(version, &DescribeTransactionsRequest::default().with_transactional_ids(ids));
-    let [known, unknown] = &answer.transaction_states[..] else { panic!("one answer for each id") };
+    let response = lab.client.call(version, &DescribeTransactionsRequest::default().with_transactional_ids(ids));
+    let [known, unknown] = &response.transaction_states[..] else { panic!("one answer for each id") };
     assert_eq!((known.error_code, known.transaction_state.as_str()), (code::NONE, "Ongoing"));
     assert_eq!((known.producer_id.0, known.producer_epoch), (producer.id, producer.epoch));
     assert_eq!((known.transaction_timeout_ms, known.transaction_start_time_ms > 0), (60_000, true));
@@ -193,10 +193,10 @@ pub fn list_transactions(lab: &mut Lab, version: i16) {
     let mut producer = producer(lab);
     assert_eq!(producer.write(&topic, 1, "x"), code::NONE);
     let mut ask = |request: ListTransactionsRequest| {
-        let answer = lab.client.call(version, &request);
-        let states = answer.transaction_states.iter().filter(|state| state.producer_id.0 == producer.id);
+        let response = lab.client.call(version, &request);
+        let states = response.transaction_states.iter().filter(|state| state.producer_id.0 == producer.id);
         let states: Vec<_> = states.map(|state| state.transaction_state.to_string()).collect();
-        (answer.error_code, states, answer.unknown_state_filters.len())
+        (response.error_code, states, response.unknown_state_filters.len())
     };
     let all = || ListTransactionsRequest::default().with_transactional_id_pattern(None);
     let found = (code::NONE, vec!["Ongoing".to_owned()], 0);

@@ -17,10 +17,10 @@ pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<Nod
     let registry = &ctx.services.clients;
     let image = ctx.services.metadata.image();
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
-    let mut answer = NodeClients { is_everybodys, has_more: registry.has_more(), clients: Vec::new() };
+    let mut response = NodeClients { is_everybodys, has_more: registry.has_more(), clients: Vec::new() };
     let may_see = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
     let topic = match request.topic.as_deref().map(|name| image.topics.by_name(name).filter(|_| may_see(name))) {
-        Some(None) => return Ok(answer),
+        Some(None) => return Ok(response),
         topic => topic.flatten().map(|topic| topic.id),
     };
     let is_wanted = |it: &ClientIdentity| {
@@ -34,7 +34,7 @@ pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<Nod
     let mut names: BTreeMap<TopicId, Option<TopicName>> = BTreeMap::new();
     for entry in registry.entries().into_iter().filter(|entry| is_wanted(&entry.identity)) {
         let Some(activity) = entry.activity(topic) else {
-            answer.has_more |= entry.has_more_topics();
+            response.has_more |= entry.has_more_topics();
             continue;
         };
         let mut client = described(ctx, &entry.identity, &activity);
@@ -49,9 +49,9 @@ pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<Nod
             let used = ClientTopicUse { written_bytes: traffic.written_bytes, last_write_ms, is_read: traffic.is_read };
             client.topics.insert(name.to_string(), used);
         }
-        answer.clients.push(client);
+        response.clients.push(client);
     }
-    Ok(NodeClients { clients: ConnectedClient::joined(answer.clients), ..answer })
+    Ok(NodeClients { clients: ConnectedClient::joined(response.clients), ..response })
 }
 
 /// One connection, without its topics.

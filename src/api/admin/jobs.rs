@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::context::{Context, Services};
 use crate::job_archive::{api_error, own_client, visit_archive};
 use crate::job_details::facts_of;
-use ottla_admin::framing::ANSWER_BYTES_MAX;
+use ottla_admin::framing::RESPONSE_BYTES_MAX;
 use ottla_admin::jobs::{
     JOB_KEYS_MAX, JobAction, JobDetails, JobEnd, JobList, JobPage, JobPageRequest, JobsRequest, KeysRequest,
     LedEndsRequest, NodeKeys, StartJob, TierRootKey, TopicEncryption, from_hex,
@@ -92,8 +92,8 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
 async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
     let client = own_client(services);
     let requested = client.ask_all(&LedEndsRequest { topic_id: topic.id.to_string() }).await;
-    let answers = requested.map_err(api_error)?.answers;
-    let mut ends: Vec<JobEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
+    let responses = requested.map_err(api_error)?.answers;
+    let mut ends: Vec<JobEnd> = responses.into_iter().flat_map(|(_, ends)| ends).collect();
     // Of two brokers that take themselves for the leader, the one with the later epoch counts.
     ends.sort_by_key(|end| end.epoch);
     let ends: BTreeMap<_, _> = ends.into_iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
@@ -123,7 +123,7 @@ pub(super) async fn list(ctx: &Context, requested: JobsRequest) -> Result<JobLis
     let is_in_effect = ctx.services.partitions.reconciled() >= image.index.next_offset;
     let ids = requested.id.map_or(1..=u32::MAX, |id| id..=id);
     let all = JobPageRequest { with_hashes: true, ..JobPageRequest::default() };
-    let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
+    let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, RESPONSE_BYTES_MAX).await?;
     if next.is_some() && requested.id.is_none() {
         let why = "the list of erasure and encryption jobs is too large for one response, and this `ottla` CLI does \
             not support pagination. Use a CLI of the same version as the broker";

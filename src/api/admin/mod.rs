@@ -34,7 +34,7 @@ use ottla_admin::clients::ClientsRequest;
 use ottla_admin::connect::{ChangeConnector, DescribeConnector, ListConnectClusters, ListConnectors};
 use ottla_admin::damage::SkipDamaged;
 use ottla_admin::delays::{DelaySourcesRequest, DelaysRequest, ShareProblemsRequest, ShareRetriesRequest};
-use ottla_admin::framing::{ADMIN_API, ANSWER_BYTES_MAX, AnswerHead, REQUEST_BYTES_MAX, split_request};
+use ottla_admin::framing::{ADMIN_API, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, ResponseHead, split_request};
 use ottla_admin::group_pages::GroupPageRequest;
 use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryRequest, ListGroupOverviews};
 use ottla_admin::jobs::{JobPageRequest, JobsRequest, KeysRequest, LedEndsRequest, StartJob};
@@ -103,15 +103,15 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
     ctx.spent.as_deref().inspect(|spent| spent.pause());
     let env = ctx.services.env.clone();
     let answering = async move {
-        let answer = match split_request(&body).filter(|_| body.len() <= REQUEST_BYTES_MAX) {
+        let response = match split_request(&body).filter(|_| body.len() <= REQUEST_BYTES_MAX) {
             Some((name, json)) => timed(ctx.spent.as_deref(), Box::pin(route(&ctx, name, json))).await,
             None => Err(ApiError::new(ErrorCode::InvalidRequest, "the request is malformed or too large")),
         };
-        let (error_code, rest) = match answer {
+        let (error_code, rest) = match response {
             Ok(json) => (0, json),
             Err(error) => (error.code.code(), error.message.into_bytes()),
         };
-        let head = AnswerHead { throttle_time_ms: ctx.throttle_request(), error_code };
+        let head = ResponseHead { throttle_time_ms: ctx.throttle_request(), error_code };
         encode(ResponseTo::from(&ctx.request), Body::from_parts(vec![head.to_bytes().into(), rest.into()]))
     };
     DispatchOutcome::Later(Box::pin(async move { env.aside(answering).await }))
@@ -120,7 +120,7 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
 /// The throttle time in a response to a question; `response` is its header and body.
 pub(crate) fn throttle_time(response: &Bytes) -> i32 {
     let Ok((_, body)) = header::parse_response(response, ADMIN_API, 0) else { return 0 };
-    AnswerHead::split(&body).map_or(0, |(head, _)| head.throttle_time_ms)
+    ResponseHead::split(&body).map_or(0, |(head, _)| head.throttle_time_ms)
 }
 
 /// Reads the question, awaits its handler, and writes the answer.
@@ -130,11 +130,11 @@ async fn run<'a, I: Inquiry, F: Future<Output = Result<I::Answer, ApiError>>>(
     handler: impl FnOnce(&'a Context, I) -> F,
 ) -> Result<Vec<u8>, ApiError> {
     let unreadable = |why| ApiError::new(ErrorCode::InvalidRequest, format!("cannot parse the request: {why}"));
-    let answer = handler(ctx, serde_json::from_slice(json).map_err(unreadable)?).await?;
+    let response = handler(ctx, serde_json::from_slice(json).map_err(unreadable)?).await?;
     let json =
-        serde_json::to_vec(&answer).map_err(|why| ApiError::new(ErrorCode::UnknownServerError, why.to_string()))?;
-    if json.len() > ANSWER_BYTES_MAX {
-        let why = format!("the response size of {} bytes exceeds the limit of {ANSWER_BYTES_MAX}", json.len());
+        serde_json::to_vec(&response).map_err(|why| ApiError::new(ErrorCode::UnknownServerError, why.to_string()))?;
+    if json.len() > RESPONSE_BYTES_MAX {
+        let why = format!("the response size of {} bytes exceeds the limit of {RESPONSE_BYTES_MAX}", json.len());
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(json)

@@ -73,19 +73,19 @@ fn decode_utf8<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<
 /// Encodes the answer of a handler, now or as soon as it is there.
 pub(crate) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> DispatchOutcome {
     match reply {
-        Reply::Now(answer) => respond(&ctx, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now),
-        Reply::Later(answer) => DispatchOutcome::Later(Box::pin(async move { respond(&ctx, answer.await) })),
+        Reply::Now(response) => respond(&ctx, response).map_or(DispatchOutcome::Close, DispatchOutcome::Now),
+        Reply::Later(response) => DispatchOutcome::Later(Box::pin(async move { respond(&ctx, response.await) })),
         Reply::Silent => DispatchOutcome::Silent,
         Reply::Close => DispatchOutcome::Close,
     }
 }
 
-fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
+fn respond<A: IntoResponse>(ctx: &Context, reply: A) -> Option<Response> {
     let to = ResponseTo::from(&ctx.request);
     let ResponseTo { api_key, correlation_id, .. } = to;
     // To walk the encoded answer would cost a small produce request two percent.
-    let produced = (&answer as &dyn Any).downcast_ref::<ProduceResponse>();
-    let is_clean = (&answer as &dyn Any).downcast_ref().is_some_and(has_no_errors);
+    let produced = (&reply as &dyn Any).downcast_ref::<ProduceResponse>();
+    let is_clean = (&reply as &dyn Any).downcast_ref().is_some_and(has_no_errors);
     let is_walked = A::IS_MESSAGE && produced.is_none() && !is_clean;
     for topic in produced.map_or(&[][..], |produced| &produced.responses) {
         for partition in &topic.partition_responses {
@@ -97,7 +97,7 @@ fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
             }
         }
     }
-    let mut response = encode(to, answer)?;
+    let mut response = encode(to, reply)?;
     let wait_ms = ctx.throttle_request();
     if wait_ms > 0 {
         response.raise_throttle_time(to, wait_ms);
@@ -127,8 +127,8 @@ fn has_no_errors(response: &MetadataResponse) -> bool {
     response.error_code == 0 && response.topics.iter().all(is_clean)
 }
 
-pub(crate) fn encode<A: IntoResponse>(to: ResponseTo, answer: A) -> Option<Response> {
-    match answer.into_response(to) {
+pub(crate) fn encode<A: IntoResponse>(to: ResponseTo, reply: A) -> Option<Response> {
+    match reply.into_response(to) {
         Ok(response) => Some(response),
         Err(NotEncodable(reason)) => {
             let ResponseTo { api_key, version, .. } = to;

@@ -29,7 +29,7 @@ pub(super) async fn handle(
 ) -> DispatchOutcome {
     let faulty = Context { fault: Some(Arc::clone(&target)), ..ctx.clone() };
     if api.key == API_VERSIONS && faulty.fault_among(&[ErrorCode::UnsupportedVersion]).is_some() {
-        return api_versions::answer_unknown_version(ctx.request.correlation_id);
+        return api_versions::reject_unknown_version(ctx.request.correlation_id);
     }
     if !is_for_controller(&ctx, api) {
         return disturb(&ctx, target, run(faulty, api, body).await);
@@ -54,7 +54,7 @@ fn disturb(ctx: &Context, target: Arc<FaultTarget>, outcome: DispatchOutcome) ->
     let received = ctx.received;
     DispatchOutcome::Later(Box::pin(async move {
         let response = outcome.response().await?;
-        match target.take_for_answer() {
+        match target.take_for_response() {
             Some((FaultEffect::Delay(delay), mut cleared)) => {
                 env.timeout((received + delay).saturating_duration_since(env.now()), cleared.changed()).await;
             }

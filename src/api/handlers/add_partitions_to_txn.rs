@@ -42,8 +42,8 @@ pub async fn handle(ctx: &Context, request: AddPartitionsToTxnRequest) -> Reply<
             let results = of_producer(&services, request, version).await;
             return AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results);
         }
-        let answers = request.transactions.into_iter().map(|transaction| of_broker(&services, transaction));
-        AddPartitionsToTxnResponse::default().with_results_by_transaction(join_all(answers).await)
+        let responses = request.transactions.into_iter().map(|transaction| of_broker(&services, transaction));
+        AddPartitionsToTxnResponse::default().with_results_by_transaction(join_all(responses).await)
     }))
 }
 

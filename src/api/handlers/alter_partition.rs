@@ -61,14 +61,14 @@ fn topics(requested: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
 }
 
 fn answer(index: i32, outcome: Altered) -> PartitionData {
-    let answer = PartitionData::default().with_partition_index(index);
+    let response = PartitionData::default().with_partition_index(index);
     match outcome {
-        Ok(altered) => answer
+        Ok(altered) => response
             .with_leader_id(WireBrokerId(altered.leader.map_or(-1, |id| id.0)))
             .with_leader_epoch(altered.leader_epoch)
             .with_isr(broker_ids(&altered.isr))
             .with_leader_recovery_state(i8::from(altered.recovering))
             .with_partition_epoch(altered.partition_epoch),
-        Err(code) => answer.with_error_code(code.code()),
+        Err(code) => response.with_error_code(code.code()),
     }
 }

@@ -20,8 +20,8 @@ use ottla_metadata::ClusterImage;
 /// Sets the offsets of partitions that exist; the others get an error.
 pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Reply<AlterShareGroupOffsetsResponse> {
     if let Err(rejected) = admit_group(ctx, &request.group_id).await {
-        let answer = AlterShareGroupOffsetsResponse::default().with_error_code(rejected.code.code());
-        return Reply::Now(answer.with_error_message(message(&rejected)));
+        let response = AlterShareGroupOffsetsResponse::default().with_error_code(rejected.code.code());
+        return Reply::Now(response.with_error_message(message(&rejected)));
     }
     Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let image = services.metadata.image();
@@ -34,8 +34,8 @@ pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Re
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
             Err(refused) => {
-                let answer = AlterShareGroupOffsetsResponse::default().with_error_code(refused.code.code());
-                return answer.with_error_message(message(&refused));
+                let response = AlterShareGroupOffsetsResponse::default().with_error_code(refused.code.code());
+                return response.with_error_message(message(&refused));
             }
         };
         let set = offsets.iter().filter(|(id, _)| outcomes.get(id) == Some(&ErrorCode::None));
@@ -54,8 +54,8 @@ pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Re
                     .with_error_message(None)
             });
             let partitions = partitions.collect();
-            let answer = AlterShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
-            answer.with_topic_id(id.into()).with_partitions(partitions)
+            let response = AlterShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
+            response.with_topic_id(id.into()).with_partitions(partitions)
         });
         AlterShareGroupOffsetsResponse::default().with_error_message(None).with_responses(topics.collect())
     })))

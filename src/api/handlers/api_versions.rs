@@ -85,7 +85,7 @@ pub fn unknown_version() -> ApiVersionsResponse {
 }
 
 /// The response to ApiVersions in a version that we do not know.
-pub(crate) fn answer_unknown_version(correlation_id: i32) -> DispatchOutcome {
+pub(crate) fn reject_unknown_version(correlation_id: i32) -> DispatchOutcome {
     let to = ResponseTo { api_key: table::API_VERSIONS, version: 0, correlation_id };
     encode(to, unknown_version()).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
 }

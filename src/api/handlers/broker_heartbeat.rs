@@ -26,10 +26,10 @@ pub async fn handle(ctx: &Context, request: BrokerHeartbeatRequest) -> Reply<Bro
     let response = BrokerHeartbeatResponse::default();
     ctx.connection.watch_heartbeats(&ctx.services.metadata);
     Reply::Now(match ctx.services.metadata.on_heartbeat(heartbeat, Some(ctx.connection.id)).await {
-        Ok(answer) => response
-            .with_is_caught_up(answer.caught_up)
-            .with_is_fenced(answer.fenced)
-            .with_should_shut_down(answer.shut_down),
+        Ok(reply) => response
+            .with_is_caught_up(reply.caught_up)
+            .with_is_fenced(reply.fenced)
+            .with_should_shut_down(reply.shut_down),
         Err(refused) => response.with_error_code(refused.code.code()),
     })
 }

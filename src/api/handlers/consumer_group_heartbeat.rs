@@ -38,9 +38,9 @@ pub async fn handle(ctx: &Context, request: ConsumerGroupHeartbeatRequest) -> Re
         return Reply::Now(refused(&rejected));
     }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
-    let answer = ctx.services.groups.send(&group, heartbeat);
+    let response = ctx.services.groups.send(&group, heartbeat);
     Reply::Later(Box::pin(async move {
-        match answer.await {
+        match response.await {
             Ok(Ok(alive)) => {
                 watch.into_iter().for_each(DepartureWatch::begin);
                 answered(alive)

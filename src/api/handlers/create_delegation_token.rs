@@ -23,27 +23,27 @@ const NAMES_REQUESTER_SINCE: i16 = 3;
 /// Answers once the token is in the image.
 pub async fn handle(ctx: &Context, request: CreateDelegationTokenRequest) -> Reply<CreateDelegationTokenResponse> {
     let owner = owner(ctx, &request);
-    let answer = CreateDelegationTokenResponse::default()
+    let response = CreateDelegationTokenResponse::default()
         .with_principal_type(text(&owner.principal_type))
         .with_principal_name(text(&owner.name));
-    let answer = match ctx.request.version >= NAMES_REQUESTER_SINCE {
-        true => answer
+    let response = match ctx.request.version >= NAMES_REQUESTER_SINCE {
+        true => response
             .with_token_requester_principal_type(text(&ctx.principal.principal_type))
             .with_token_requester_principal_name(text(&ctx.principal.name)),
-        false => answer,
+        false => response,
     };
     if let Err(code) = check(ctx, &request, &owner) {
-        let answer = answer.with_issue_timestamp_ms(-1).with_expiry_timestamp_ms(-1).with_max_timestamp_ms(-1);
-        return Reply::Now(answer.with_error_code(code.code()));
+        let response = response.with_issue_timestamp_ms(-1).with_expiry_timestamp_ms(-1).with_max_timestamp_ms(-1);
+        return Reply::Now(response.with_error_code(code.code()));
     }
     Reply::Now(match create(ctx, &request, &owner).await {
-        Ok((id, token)) => answer
+        Ok((id, token)) => response
             .with_issue_timestamp_ms(token.issued_ms)
             .with_expiry_timestamp_ms(token.expires_ms)
             .with_max_timestamp_ms(token.max_ms)
             .with_hmac(ctx.services.logins.token_passwords.hmac(&id).unwrap_or_default().into())
             .with_token_id(text(&id)),
-        Err(refused) => answer.with_error_code(refused.code.code()),
+        Err(refused) => response.with_error_code(refused.code.code()),
     })
 }
 

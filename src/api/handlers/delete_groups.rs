@@ -21,7 +21,7 @@ use ottla_coordinator::group::{DeleteGroup, GroupId};
 /// Deletes each group by itself.
 pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = distinct(request.groups_names);
-    let answers: Vec<_> = groups
+    let responses: Vec<_> = groups
         .iter()
         .map(|group| {
             let allowed = check_group(ctx, group);
@@ -33,10 +33,10 @@ pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<Delete
         })
         .collect();
     Reply::Later(Box::pin(async move {
-        let answers = join_all(answers).await;
-        let mut results = Vec::with_capacity(answers.len());
-        for (group, answer) in groups.into_iter().zip(answers) {
-            let code = answer.err().unwrap_or(ErrorCode::None);
+        let responses = join_all(responses).await;
+        let mut results = Vec::with_capacity(responses.len());
+        for (group, response) in groups.into_iter().zip(responses) {
+            let code = response.err().unwrap_or(ErrorCode::None);
             results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(code.code()));
         }
         DeleteGroupsResponse::default().with_results(results)

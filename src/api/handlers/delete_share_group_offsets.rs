@@ -26,8 +26,8 @@ pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> R
         {
             Ok(outcomes) => outcomes,
             Err(refused) => {
-                let answer = DeleteShareGroupOffsetsResponse::default().with_error_code(refused.code.code());
-                return answer.with_error_message(message(&refused));
+                let response = DeleteShareGroupOffsetsResponse::default().with_error_code(refused.code.code());
+                return response.with_error_message(message(&refused));
             }
         };
         let deleted = outcomes.iter().filter(|(_, code)| !code.is_error());

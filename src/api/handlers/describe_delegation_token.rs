@@ -20,9 +20,9 @@ const NAMES_REQUESTER_SINCE: i16 = 3;
 
 /// Answers from the image.
 pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> Reply<DescribeDelegationTokenResponse> {
-    let answer = DescribeDelegationTokenResponse::default();
+    let response = DescribeDelegationTokenResponse::default();
     if let Err(code) = ctx.authorize_token_request().and_then(|()| ctx.check_tokens_enabled()) {
-        return Reply::Now(answer.with_error_code(code.code()));
+        return Reply::Now(response.with_error_code(code.code()));
     }
     let owners = request.owners.map(|owners| {
         let owners = owners.iter().map(|owner| format!("{}:{}", &*owner.principal_type, &*owner.principal_name));
@@ -40,7 +40,7 @@ pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> R
     let is_of = |token: &DelegationToken, owners: &Vec<String>| owners.iter().any(|owner| token.is_known_to(owner));
     let requested = requested.filter(|(_, token)| owners.as_ref().is_none_or(|owners| is_of(token, owners)));
     let seen = requested.filter(|(id, token)| may_see(id, token));
-    Reply::Now(answer.with_tokens(seen.map(|(id, token)| described(ctx, id, token)).collect()))
+    Reply::Now(response.with_tokens(seen.map(|(id, token)| described(ctx, id, token)).collect()))
 }
 
 fn described(ctx: &Context, id: &str, token: &DelegationToken) -> DescribedDelegationToken {

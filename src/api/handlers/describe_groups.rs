@@ -44,9 +44,9 @@ pub async fn handle(ctx: &Context, request: DescribeGroupsRequest) -> Reply<Desc
     let wanted: Vec<usize> = request.groups.iter().map(&mut describe).collect();
     Reply::Later(Box::pin(async move {
         let flat = |outcome: Result<_, ErrorCode>| outcome.unwrap_or_else(|code| Err(code.into()));
-        let mut answers = Descriptions::new(join_all(descriptions).await.into_iter().map(flat).collect());
+        let mut responses = Descriptions::new(join_all(descriptions).await.into_iter().map(flat).collect());
         let groups = request.groups.into_iter().zip(wanted).zip(allowed);
-        let groups = groups.map(|((group, place), allowed)| described(version, group, allowed, answers.take(place)));
+        let groups = groups.map(|((group, place), allowed)| described(version, group, allowed, responses.take(place)));
         DescribeGroupsResponse::default().with_groups(groups.collect())
     }))
 }
@@ -88,21 +88,21 @@ fn bytes(group: &GroupDescription) -> usize {
 }
 
 fn described(version: i16, group: WireGroupId, allowed: i32, outcome: DescribeOutcome) -> DescribedGroup {
-    let answer = DescribedGroup::default().with_group_id(group);
+    let response = DescribedGroup::default().with_group_id(group);
     let description = match outcome {
         Ok(description) => description,
         Err(refused) if refused.code != ErrorCode::GroupIdNotFound => {
-            return answer.with_error_code(refused.code.code());
+            return response.with_error_code(refused.code.code());
         }
         Err(missing) => {
-            let dead = answer.with_group_state(text(GroupState::Dead.name()));
+            let dead = response.with_group_state(text(GroupState::Dead.name()));
             if version < MISSING_IS_ERROR {
                 return dead.with_authorized_operations(allowed);
             }
             return dead.with_error_code(missing.code.code()).with_error_message(Some(text(&missing.message)));
         }
     };
-    answer
+    response
         .with_group_state(text(description.state.name()))
         .with_protocol_type(text(&description.protocol_type))
         .with_protocol_data(text(description.protocol.as_deref().unwrap_or_default()))
@@ -143,8 +143,8 @@ mod tests {
             members: vec![member(metadata)],
         };
         let large = REPEATED_BYTES_MAX / 2;
-        let mut answers = Descriptions::new(vec![Ok(group(large)), Ok(group(1))]);
-        let told: Vec<bool> = [0, 0, 1, 1, 1, 0, 1].map(|place| answers.take(place).is_ok()).to_vec();
+        let mut responses = Descriptions::new(vec![Ok(group(large)), Ok(group(1))]);
+        let told: Vec<bool> = [0, 0, 1, 1, 1, 0, 1].map(|place| responses.take(place).is_ok()).to_vec();
         assert_eq!(told, [true, true, true, true, true, false, false]);
     }
 

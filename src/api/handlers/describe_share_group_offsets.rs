@@ -45,7 +45,7 @@ async fn described(
     requested: DescribeShareGroupOffsetsRequestGroup,
 ) -> DescribeShareGroupOffsetsResponseGroup {
     let id = GroupId::from(requested.group_id.as_str());
-    let answer =
+    let response =
         DescribeShareGroupOffsetsResponseGroup::default().with_group_id(requested.group_id).with_error_message(None);
     let image = services.metadata.image();
     let topics: Vec<ShownTopic> = match requested.topics {
@@ -67,7 +67,7 @@ async fn described(
                 }
                 topics
             }
-            Err(code) => return answer.with_error_code(code.code()),
+            Err(code) => return response.with_error_code(code.code()),
         },
     };
     let known = topics.iter().filter(|(_, topic, _)| !topic.is_zero());
@@ -88,7 +88,7 @@ async fn described(
             .with_topic_id(topic.into())
             .with_partitions(partitions.collect())
     });
-    answer.with_topics(shown.collect())
+    response.with_topics(shown.collect())
 }
 
 fn partition(
@@ -96,14 +96,14 @@ fn partition(
     index: PartitionIndex,
     progress: SharePartitionProgress,
 ) -> DescribeShareGroupOffsetsResponsePartition {
-    let mut answer = DescribeShareGroupOffsetsResponsePartition::default()
+    let mut response = DescribeShareGroupOffsetsResponsePartition::default()
         .with_partition_index(index)
         .with_start_offset(progress.start)
         .with_leader_epoch(progress.leader_epoch)
         .with_error_code(ErrorCode::None.code())
         .with_error_message(None);
     if version >= 1 {
-        bridge::carry_i64(&mut answer.unknown_tagged_fields, bridge::LAG, progress.lag);
+        bridge::carry_i64(&mut response.unknown_tagged_fields, bridge::LAG, progress.lag);
     }
-    answer
+    response
 }

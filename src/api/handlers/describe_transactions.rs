@@ -17,25 +17,25 @@ pub async fn handle(ctx: &Context, request: DescribeTransactionsRequest) -> Repl
     let coordinator = ctx.services.transactions.coordinator.clone();
     Reply::Later(Box::pin(async move {
         let described = request.transactional_ids.into_iter().map(|id| {
-            let answer = coordinator.send(&id, DescribeTransaction(id.as_str().into()));
+            let response = coordinator.send(&id, DescribeTransaction(id.as_str().into()));
             let unknown = if id.is_empty() { ErrorCode::InvalidRequest } else { ErrorCode::TransactionalIdNotFound };
-            async move { state(id, answer.await.and_then(|known| known.ok_or(unknown))) }
+            async move { state(id, response.await.and_then(|known| known.ok_or(unknown))) }
         });
         DescribeTransactionsResponse::default().with_transaction_states(join_all(described).await)
     }))
 }
 
 fn state(id: WireTransactionalId, described: Result<TransactionDescription, ErrorCode>) -> WireState {
-    let answer = WireState::default().with_transactional_id(id);
+    let response = WireState::default().with_transactional_id(id);
     let known = match described {
         Ok(known) => known,
-        Err(code) => return answer.with_error_code(code.code()),
+        Err(code) => return response.with_error_code(code.code()),
     };
     let topics = known
         .topics
         .into_iter()
         .map(|topic| TopicData::default().with_topic(topic_name(&topic.topic)).with_partitions(topic.partitions));
-    answer
+    response
         .with_transaction_state(text(known.state.name()))
         .with_transaction_timeout_ms(known.timeout_ms)
         .with_transaction_start_time_ms(known.start_ms)

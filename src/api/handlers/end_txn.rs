@@ -31,16 +31,16 @@ pub async fn handle(ctx: &Context, request: EndTxnRequest) -> Reply<EndTxnRespon
             client_version: if version >= RAISES_EPOCH { EPOCH_PER_TRANSACTION } else { 0 },
             new_producer_id,
         };
-        let answer = EndTxnResponse::default();
+        let response = EndTxnResponse::default();
         match services.transactions.decide(&request.transactional_id, end).await {
             Ok(next) if version >= RAISES_EPOCH => {
-                answer.with_producer_id(WireProducerId(next.id)).with_producer_epoch(next.epoch)
+                response.with_producer_id(WireProducerId(next.id)).with_producer_epoch(next.epoch)
             }
-            Ok(_) => answer,
+            Ok(_) => response,
             Err(ErrorCode::ProducerFenced) if version < KNOWS_FENCED => {
-                answer.with_error_code(ErrorCode::InvalidProducerEpoch.code())
+                response.with_error_code(ErrorCode::InvalidProducerEpoch.code())
             }
-            Err(code) => answer.with_error_code(code.code()),
+            Err(code) => response.with_error_code(code.code()),
         }
     }))
 }

@@ -29,8 +29,8 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
     };
     let ctx = ctx.clone();
     match dispatch_forwarded(&ctx, client, request.request_data).await {
-        Ok(answer) => Reply::Later(Box::pin(async move {
-            match answer.await {
+        Ok(reply) => Reply::Later(Box::pin(async move {
+            match reply.await {
                 // The node lost the controller's role meanwhile.
                 Some(_) if ctx.take_not_controller() => refused(ErrorCode::NotController),
                 Some(response) => EnvelopeResponse::default().with_response_data(Some(response.without_size())),

@@ -12,13 +12,13 @@ use ottla_metadata::TokenChange;
 
 /// Answers once the change is in the image.
 pub async fn handle(ctx: &Context, request: ExpireDelegationTokenRequest) -> Reply<ExpireDelegationTokenResponse> {
-    let answer = ExpireDelegationTokenResponse::default();
+    let response = ExpireDelegationTokenResponse::default();
     Reply::Now(match ctx.change_token(&request.hmac, TokenChange::Expire(request.expiry_time_period_ms)).await {
-        Ok(expires_ms) => answer.with_expiry_timestamp_ms(expires_ms),
+        Ok(expires_ms) => response.with_expiry_timestamp_ms(expires_ms),
         // Kafka's brokers send a timestamp with this error.
         Err(ApiError { code: code @ ErrorCode::DelegationTokenRequestNotAllowed, .. }) => {
-            answer.with_error_code(code.code()).with_expiry_timestamp_ms(-1)
+            response.with_error_code(code.code()).with_expiry_timestamp_ms(-1)
         }
-        Err(refused) => answer.with_error_code(refused.code.code()),
+        Err(refused) => response.with_error_code(refused.code.code()),
     })
 }

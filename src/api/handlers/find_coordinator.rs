@@ -108,14 +108,14 @@ fn response<'a>(
 }
 
 fn wire(key: StrBytes, found: FoundCoordinator<'_>) -> Coordinator {
-    let answer = Coordinator::default().with_key(key);
+    let response = Coordinator::default().with_key(key);
     match found {
-        Ok((node, endpoint)) => answer
+        Ok((node, endpoint)) => response
             .with_node_id(WireBrokerId(node.0))
             .with_host(text(&endpoint.host))
             .with_port(i32::from(endpoint.port))
             .with_error_message(Some(text(""))),
-        Err(refused) => answer
+        Err(refused) => response
             .with_node_id(WireBrokerId(-1))
             .with_port(-1)
             .with_error_code(refused.code.code())

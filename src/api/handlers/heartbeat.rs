@@ -24,8 +24,8 @@ pub async fn handle(ctx: &Context, request: HeartbeatRequest) -> Reply<Heartbeat
         instance_id: request.group_instance_id.as_deref().map(Arc::from),
     };
     let group = heartbeat.group.clone();
-    let answer = ctx.services.groups.send(&group, heartbeat);
-    Reply::Later(Box::pin(async move { response(answer.await) }))
+    let reply = ctx.services.groups.send(&group, heartbeat);
+    Reply::Later(Box::pin(async move { response(reply.await) }))
 }
 
 fn response(outcome: Result<(), ErrorCode>) -> HeartbeatResponse {

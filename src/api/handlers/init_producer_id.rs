@@ -31,23 +31,23 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<InitProducerIdResponse> {
     let version = ctx.request.version;
     let services = ctx.services.clone();
-    let mut answer = InitProducerIdResponse::default();
+    let mut response = InitProducerIdResponse::default();
     if version >= KNOWS_TWO_PHASE {
         // No transaction of an earlier producer is open.
-        bridge::carry_i64(&mut answer.unknown_tagged_fields, bridge::ONGOING_PRODUCER_ID, -1);
-        bridge::carry_i16(&mut answer.unknown_tagged_fields, bridge::ONGOING_PRODUCER_EPOCH, -1);
+        bridge::carry_i64(&mut response.unknown_tagged_fields, bridge::ONGOING_PRODUCER_ID, -1);
+        bridge::carry_i16(&mut response.unknown_tagged_fields, bridge::ONGOING_PRODUCER_EPOCH, -1);
     }
-    let refuse = |answer: InitProducerIdResponse, code: ErrorCode| {
-        answer.with_error_code(code.code()).with_producer_id(WireProducerId(-1)).with_producer_epoch(-1)
+    let refuse = |response: InitProducerIdResponse, code: ErrorCode| {
+        response.with_error_code(code.code()).with_producer_id(WireProducerId(-1)).with_producer_epoch(-1)
     };
     let two_phase = services.config.load().broker().transaction_two_phase_commit_enable;
     if let Err(code) = check(&request, two_phase) {
-        return Reply::Now(refuse(answer, code));
+        return Reply::Now(refuse(response, code));
     }
     if let Some(id) = &request.transactional_id
         && let Err(rejected) = admit_transactional_id(ctx, id).await
     {
-        return Reply::Now(refuse(answer, rejected.code));
+        return Reply::Now(refuse(response, rejected.code));
     }
     Reply::Later(Box::pin(async move {
         let producer = match request.transactional_id.clone() {
@@ -55,9 +55,11 @@ pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<Init
             None => next_producer(&services).await,
         };
         match producer {
-            Ok(producer) => answer.with_producer_id(WireProducerId(producer.id)).with_producer_epoch(producer.epoch),
-            Err(ErrorCode::ProducerFenced) if version < KNOWS_FENCED => refuse(answer, ErrorCode::InvalidProducerEpoch),
-            Err(code) => refuse(answer, code),
+            Ok(producer) => response.with_producer_id(WireProducerId(producer.id)).with_producer_epoch(producer.epoch),
+            Err(ErrorCode::ProducerFenced) if version < KNOWS_FENCED => {
+                refuse(response, ErrorCode::InvalidProducerEpoch)
+            }
+            Err(code) => refuse(response, code),
         }
     }))
 }

@@ -41,9 +41,9 @@ pub async fn handle(ctx: &Context, request: JoinGroupRequest) -> Reply<JoinGroup
     }
     let join = join(ctx, &request);
     let group = join.group.clone();
-    let answer = ctx.services.groups.send(&group, join);
+    let response = ctx.services.groups.send(&group, join);
     Reply::Later(Box::pin(async move {
-        match answer.await {
+        match response.await {
             Ok(Ok(outcome)) => joined(outcome),
             Ok(Err(outcome)) => refused(version, outcome),
             Err(code) => refused(version, JoinRefused { code, member_id: "".into() }),

@@ -41,14 +41,14 @@ pub async fn handle(ctx: &Context, request: LeaveGroupRequest) -> Reply<LeaveGro
         _ => None,
     };
     let leave = LeaveGroup { group: group.clone(), client_id: ctx.request.client_id.clone(), members };
-    let answer = ctx.services.groups.send(&group, leave);
+    let reply = ctx.services.groups.send(&group, leave);
     Reply::Later(Box::pin(async move {
-        let answer = answer.await;
-        let has_left = answer.as_ref().is_ok_and(|left| left.iter().all(|left| !left.code.is_error()));
+        let reply = reply.await;
+        let has_left = reply.as_ref().is_ok_and(|left| left.iter().all(|left| !left.code.is_error()));
         if let Some(watch) = watch.filter(|_| has_left) {
             watch.begin();
         }
-        response(version, answer)
+        response(version, reply)
     }))
 }
 

@@ -19,14 +19,14 @@ use ottla_coordinator::group::{ListGroups, ListedGroup};
 pub async fn handle(ctx: &Context, request: ListGroupsRequest) -> Reply<ListGroupsResponse> {
     let names = |filter: &[StrBytes]| filter.iter().map(|name| name.as_str().to_owned()).collect::<Vec<String>>();
     let list = ListGroups { states: names(&request.states_filter), types: names(&request.types_filter) };
-    let answers = ctx.services.groups.send_to_all(&list);
-    Reply::Later(Box::pin(async move { response(answers.await) }))
+    let responses = ctx.services.groups.send_to_all(&list);
+    Reply::Later(Box::pin(async move { response(responses.await) }))
 }
 
-fn response(answers: Vec<Result<Vec<ListedGroup>, ErrorCode>>) -> ListGroupsResponse {
+fn response(responses: Vec<Result<Vec<ListedGroup>, ErrorCode>>) -> ListGroupsResponse {
     let mut groups = Vec::new();
-    for answer in answers {
-        match answer {
+    for reply in responses {
+        match reply {
             Ok(mut listed) => {
                 sort_as_kafka(&mut listed, |listed| &listed.group);
                 groups.extend(listed.iter().map(wire));

@@ -82,7 +82,7 @@ impl OffsetLookups<'_> {
 
     async fn partition(&self, topic: &str, requested: &ListOffsetsPartition) -> ListOffsetsPartitionResponse {
         let version = self.ctx.request.version;
-        let answer = ListOffsetsPartitionResponse::default().with_partition_index(requested.partition_index);
+        let response = ListOffsetsPartitionResponse::default().with_partition_index(requested.partition_index);
         let located = match self.timeout {
             Some(timeout) if requested.timestamp >= 0 || requested.timestamp == special::MAX_TIMESTAMP => {
                 let in_time = self.ctx.services.env.timeout(timeout, self.locate(topic, requested)).await;
@@ -91,23 +91,23 @@ impl OffsetLookups<'_> {
             _ => self.locate(topic, requested).await,
         };
         match located {
-            Ok(None) => answer,
+            Ok(None) => response,
             Ok(Some(found)) => self
-                .with_producers(answer, topic, requested, found.offset)
+                .with_producers(response, topic, requested, found.offset)
                 .with_offset(found.offset)
                 .with_timestamp(found.timestamp)
                 .with_leader_epoch(if version >= 4 { found.epoch } else { -1 }),
             Err(ErrorCode::OffsetNotAvailable) if version < 5 => {
-                answer.with_error_code(ErrorCode::LeaderNotAvailable.code())
+                response.with_error_code(ErrorCode::LeaderNotAvailable.code())
             }
-            Err(code) => answer.with_error_code(code.code()),
+            Err(code) => response.with_error_code(code.code()),
         }
     }
 
     /// Adds what a follower needs to start at `offset`, behind the records in the tier.
     fn with_producers(
         &self,
-        answer: ListOffsetsPartitionResponse,
+        response: ListOffsetsPartitionResponse,
         topic: &str,
         requested: &ListOffsetsPartition,
         offset: Offset,
@@ -115,12 +115,12 @@ impl OffsetLookups<'_> {
         let is_start = matches!(requested.timestamp, special::EARLIEST_LOCAL | special::EARLIEST_PENDING_UPLOAD);
         let is_follower = self.isolation == Isolation::LogEnd && self.leader_only;
         if !(is_start && is_follower && self.ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)) {
-            return answer;
+            return response;
         }
         let partition = self.ctx.services.hosted_by_name(self.image, topic, requested.partition_index).ok();
         match partition.filter(|it| it.tier_figures().is_some()).and_then(|it| it.producers_before(offset)) {
-            Some(producers) => answer.with_unknown_tagged_field(PRODUCERS_TAG as i32, producers),
-            None => answer,
+            Some(producers) => response.with_unknown_tagged_field(PRODUCERS_TAG as i32, producers),
+            None => response,
         }
     }
 

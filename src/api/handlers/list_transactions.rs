@@ -23,20 +23,20 @@ use ottla_coordinator::transaction::{ListTransactions, ListedTransaction, Transa
 const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub async fn handle(ctx: &Context, request: ListTransactionsRequest) -> Reply<ListTransactionsResponse> {
-    let answer = ListTransactionsResponse::default();
+    let response = ListTransactionsResponse::default();
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
     let pattern = match pattern.map(|pattern| NamePattern::parse(pattern, Alphabet::Unicode)).transpose() {
         Ok(pattern) => pattern,
-        Err(_) => return Reply::Now(answer.with_error_code(ErrorCode::InvalidRegularExpression.code())),
+        Err(_) => return Reply::Now(response.with_error_code(ErrorCode::InvalidRegularExpression.code())),
     };
     let has_filter = !request.state_filters.is_empty();
     let state = |name: &str| TransactionState::ALL.into_iter().find(|state| state.name() == name);
     let states: Vec<_> = request.state_filters.iter().filter_map(|name| state(name)).collect();
     let is_unknown = |name: &StrBytes| state(name).is_none() && !NEVER_LISTED.contains(&name.as_str());
     let unknown = request.state_filters.into_iter().filter(is_unknown).collect();
-    let answer = answer.with_unknown_state_filters(unknown);
+    let response = response.with_unknown_state_filters(unknown);
     if has_filter && states.is_empty() {
-        return Reply::Now(answer);
+        return Reply::Now(response);
     }
     let list = ListTransactions {
         states,
@@ -50,14 +50,14 @@ pub async fn handle(ctx: &Context, request: ListTransactionsRequest) -> Reply<Li
             match listed {
                 Ok(listed) => states.extend(listed),
                 Err(ErrorCode::CoordinatorLoadInProgress) => {
-                    return answer.with_error_code(ErrorCode::CoordinatorLoadInProgress.code());
+                    return response.with_error_code(ErrorCode::CoordinatorLoadInProgress.code());
                 }
                 // Another broker has them now, and lists them.
                 Err(_) => {}
             }
         }
         let is_wanted = |listed: &ListedTransaction| pattern.as_ref().is_none_or(|pattern| pattern.matches(&listed.id));
-        answer.with_transaction_states(states.into_iter().filter(is_wanted).map(wire).collect())
+        response.with_transaction_states(states.into_iter().filter(is_wanted).map(wire).collect())
     }))
 }
 

@@ -193,9 +193,9 @@ mod tests {
         request.topics.as_mut().expect("named").extend([by_id.clone(), by_id]);
         assert_eq!(asked(12, &request), Ok(RequestedTopics::Ids(vec![KafkaUuid(7)])));
         assert_eq!(asked(10, &request), Err(ErrorCode::InvalidRequest));
-        let answer = refused(&request, ErrorCode::InvalidRequest);
-        assert_eq!(answer.topics.len(), 3);
-        assert_eq!(answer.topics[1].topic_id, Uuid::from_u128(7));
+        let response = refused(&request, ErrorCode::InvalidRequest);
+        assert_eq!(response.topics.len(), 3);
+        assert_eq!(response.topics[1].topic_id, Uuid::from_u128(7));
     }
 
     #[test]

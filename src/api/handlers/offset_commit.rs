@@ -59,8 +59,8 @@ pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<Offset
         topics: known,
     };
     let group = commit.group.clone();
-    let answer = if is_reset(ctx, &commit) { reset(ctx, commit) } else { ctx.services.groups.send(&group, commit) };
-    Reply::Later(Box::pin(async move { response(request.topics, refused.codes(answer.await)) }))
+    let reply = if is_reset(ctx, &commit) { reset(ctx, commit) } else { ctx.services.groups.send(&group, commit) };
+    Reply::Later(Box::pin(async move { response(request.topics, refused.codes(reply.await)) }))
 }
 
 /// True for a commit that is administrative. A tool's commit looks like that of a consumer which assigns partitions to
@@ -81,9 +81,9 @@ fn reset(ctx: &Context, commit: CommitOffsets) -> BoxFuture<'static, Result<Vec<
     let offsets: Vec<String> = offsets.collect();
     let group = commit.group.clone();
     let connection = ctx.connection.clone();
-    let answer = ctx.services.groups.send(&group, commit);
+    let response = ctx.services.groups.send(&group, commit);
     Box::pin(ctx.administer(|_, log| async move {
-        let outcomes = answer.await?;
+        let outcomes = response.await?;
         let codes = outcomes.iter().flat_map(|topic| &topic.partitions);
         let set = listed(offsets.iter().zip(codes).filter(|(_, (_, code))| !code.is_error()).map(|(offset, _)| offset));
         if !set.is_empty() {

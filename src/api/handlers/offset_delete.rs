@@ -29,9 +29,9 @@ pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<Offset
     let image = ctx.services.metadata.image();
     let group = GroupId::from(request.group_id.as_str());
     let topics = request.topics.iter().filter_map(|topic| existing(&image, topic)).collect();
-    let answer = ctx.services.groups.send(&group, DeleteOffsets { group: group.clone(), topics });
-    let answer = ctx.administer(|_, log| async move {
-        let outcomes = answer.await?;
+    let reply = ctx.services.groups.send(&group, DeleteOffsets { group: group.clone(), topics });
+    let reply = ctx.administer(|_, log| async move {
+        let outcomes = reply.await?;
         let deleted = outcomes.iter().flat_map(|TopicOutcome { topic, partitions }| {
             partitions.iter().filter(|(_, code)| !code.is_error()).map(move |(index, _)| format!("{topic}-{index}"))
         });
@@ -40,7 +40,7 @@ pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<Offset
         Ok::<_, ErrorCode>(outcomes)
     });
     Reply::Later(Box::pin(async move {
-        match answer.await {
+        match reply.await {
             Ok(outcomes) => response(&image, &request.topics, outcomes),
             Err(code) => OffsetDeleteResponse::default().with_error_code(code.code()),
         }

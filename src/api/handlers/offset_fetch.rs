@@ -61,7 +61,7 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
     let mut seen = BTreeSet::new();
     let fetch = |WantedGroup { group, member, topics, .. }: &WantedGroup| {
         let group: Arc<str> = Arc::from(group.as_str());
-        let answer = if version == 0 {
+        let reply = if version == 0 {
             Err(ErrorCode::UnsupportedVersion)
         } else if topics.is_none() && !seen.insert(Arc::clone(&group)) {
             Err(ErrorCode::InvalidRequest)
@@ -71,11 +71,11 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
             let fetch = FetchOffsets { group: Arc::clone(&group), topics, require_stable, member };
             Ok(ctx.services.groups.send(&group, fetch))
         };
-        async move { answer?.await }
+        async move { reply?.await }
     };
-    let answers: Vec<_> = wanted.iter().map(fetch).collect();
+    let responses: Vec<_> = wanted.iter().map(fetch).collect();
     Reply::Later(Box::pin(async move {
-        let groups: Vec<_> = wanted.into_iter().zip(join_all(answers).await).collect();
+        let groups: Vec<_> = wanted.into_iter().zip(join_all(responses).await).collect();
         response(version, &image, groups)
     }))
 }
@@ -161,20 +161,20 @@ fn group_response(
     };
     let mut topics = Vec::with_capacity(fetched.len() + wanted.unknown.len());
     for topic in &fetched {
-        let answer = OffsetFetchResponseTopics::default().with_name(topic_name(&topic.topic));
-        let mut answer = answer.with_partitions(topic.partitions.iter().map(partition_response).collect());
+        let reply = OffsetFetchResponseTopics::default().with_name(topic_name(&topic.topic));
+        let mut reply = reply.with_partitions(topic.partitions.iter().map(partition_response).collect());
         if let Some(image) = by_id {
             let Some(known) = image.topics.by_name(&topic.topic) else { continue };
-            bridge::carry_id(&mut answer.unknown_tagged_fields, bridge::TOPIC_ID, known.id);
+            bridge::carry_id(&mut reply.unknown_tagged_fields, bridge::TOPIC_ID, known.id);
         }
-        topics.push(answer);
+        topics.push(reply);
     }
     for (id, indexes) in wanted.unknown {
         let refused = refused((TopicName::from(""), indexes), ErrorCode::UnknownTopicId);
         let partitions = refused.partitions.iter().map(partition_response).collect();
-        let mut answer = OffsetFetchResponseTopics::default().with_partitions(partitions);
-        bridge::carry_id(&mut answer.unknown_tagged_fields, bridge::TOPIC_ID, id);
-        topics.push(answer);
+        let mut reply = OffsetFetchResponseTopics::default().with_partitions(partitions);
+        bridge::carry_id(&mut reply.unknown_tagged_fields, bridge::TOPIC_ID, id);
+        topics.push(reply);
     }
     response.with_topics(topics)
 }

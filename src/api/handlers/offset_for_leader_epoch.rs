@@ -15,13 +15,13 @@ use crate::reply::Reply;
 pub async fn handle(ctx: &Context, request: OffsetForLeaderEpochRequest) -> Reply<OffsetForLeaderEpochResponse> {
     let image = ctx.services.metadata.image();
     let end = |topic: &str, requested: &OffsetForLeaderPartition| {
-        let answer = EpochEndOffset::default().with_partition(requested.partition);
+        let response = EpochEndOffset::default().with_partition(requested.partition);
         let partition = ctx.services.hosted_by_name(&image, topic, requested.partition);
         let end = partition
             .and_then(|hosted| hosted.offset_for_epoch(requested.leader_epoch, requested.current_leader_epoch));
         match end {
-            Ok((epoch, end_offset)) => answer.with_leader_epoch(epoch).with_end_offset(end_offset),
-            Err(code) => answer.with_error_code(code.code()),
+            Ok((epoch, end_offset)) => response.with_leader_epoch(epoch).with_end_offset(end_offset),
+            Err(code) => response.with_error_code(code.code()),
         }
     };
     let mut topics = Vec::with_capacity(request.topics.len());

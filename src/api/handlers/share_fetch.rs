@@ -11,7 +11,7 @@ use kafka_protocol::messages::ShareFetchRequest;
 
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::share::{AcknowledgementBatch, AcquiredRecords, ShareFetchAnswer, acquire, check_partition};
+use crate::share::{AcknowledgementBatch, AcquiredRecords, ShareFetchReply, acquire, check_partition};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
 use ottla_broker::deadlines::millis;
@@ -80,7 +80,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
             ctx.services.share_groups.end_session(&member);
         }
         let throttle_ms = if wait_ms > 0 { wait_ms } else { ctx.charge_fetch(bytes) };
-        ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms))
+        ShareFetchReply::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms))
             .encode_streamed(deferred)
             .holding(memory)
     }))
@@ -95,7 +95,7 @@ fn reject(ctx: &Context, refused: ApiError, max_wait_ms: i32) -> Reply<Body> {
             let free = await_free_session(&ctx.services.share_groups, sessions_max(&ctx));
             ctx.services.env.timeout(millis(max_wait_ms), free).await;
         }
-        ShareFetchAnswer::refused(refused).encode()
+        ShareFetchReply::refused(refused).encode()
     }))
 }
 

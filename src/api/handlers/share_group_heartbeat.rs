@@ -39,10 +39,10 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
         return Reply::Now(refused(&rejected));
     }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
-    let answer = ctx.services.groups.send(&group, heartbeat);
+    let response = ctx.services.groups.send(&group, heartbeat);
     let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {
-        match answer.await {
+        match response.await {
             Ok(Ok(mut alive)) => {
                 watch.into_iter().for_each(DepartureWatch::begin);
                 if let Some(initialization) = alive.initialization.take() {

@@ -42,10 +42,10 @@ pub async fn handle(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> Rep
         return Reply::Now(refused(rejected));
     }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
-    let answer = ctx.services.groups.send(&group, heartbeat);
+    let response = ctx.services.groups.send(&group, heartbeat);
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
-        match answer.await {
+        match response.await {
             Ok(Ok(alive)) => {
                 watch.into_iter().for_each(DepartureWatch::begin);
                 let more = match alive.missing_topics.is_empty() {

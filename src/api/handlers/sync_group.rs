@@ -27,8 +27,8 @@ pub async fn handle(ctx: &Context, request: SyncGroupRequest) -> Reply<SyncGroup
     }
     let sync = sync(&request);
     let group = sync.group.clone();
-    let answer = ctx.services.groups.send(&group, sync);
-    Reply::Later(Box::pin(async move { answer.await.map_or_else(refused, synced) }))
+    let response = ctx.services.groups.send(&group, sync);
+    Reply::Later(Box::pin(async move { response.await.map_or_else(refused, synced) }))
 }
 
 fn check(version: i16, request: &SyncGroupRequest) -> Result<(), ErrorCode> {

@@ -2,10 +2,10 @@
 
 mod acknowledgements;
 mod acquisition;
-mod answer;
+mod response;
 mod state_requests;
 
 pub use acknowledgements::{AcknowledgedPartitions, AcknowledgementBatch, check_partition};
 pub(crate) use acquisition::{AcquiredRecords, acquire};
-pub use answer::ShareFetchAnswer;
+pub use response::ShareFetchReply;
 pub(crate) use state_requests::coordinate;

@@ -330,7 +330,7 @@ impl GroupLags {
     async fn ask_leader(&self, leader: BrokerId, mut partitions: Vec<&mut MeasuredPartition>) {
         let requested_max = if leader == self.node { usize::MAX } else { POSITIONS_MAX };
         for requested in partitions.chunks_mut(requested_max) {
-            let answer = if leader == self.node {
+            let response = if leader == self.node {
                 let positions: Vec<_> = requested.iter().map(|it| (it.at.id, it.at.offset)).collect();
                 Ok(self.unread.find(&positions).await)
             } else {
@@ -338,9 +338,9 @@ impl GroupLags {
                 let request = FindUnread { positions: positions.collect() };
                 self.client.ask(Destination::Node(leader), &request).await
             };
-            match answer {
-                Ok(answer) => {
-                    requested.iter_mut().zip(answer).for_each(|(partition, unread)| partition.unread = unread)
+            match response {
+                Ok(response) => {
+                    requested.iter_mut().zip(response).for_each(|(partition, unread)| partition.unread = unread)
                 }
                 Err(why) => return tracing::debug!(%why, "cannot get consumer lag details from a partition leader"),
             }

@@ -313,10 +313,10 @@ impl HostedSharePartition {
             let mut state = self.state.lock();
             let limits = state.limits;
             let last = state.records()?.written(outcome.is_ok(), &limits, now_ms);
-            let answer = outcome.map_err(code_for_members);
+            let response = outcome.map_err(code_for_members);
             for (_, reply) in state.changes.extract_if(.., |(change, _)| *change <= last) {
                 // The member may have gone.
-                let _ = reply.send(answer);
+                let _ = reply.send(response);
             }
             state.fetches.wake();
             if let Err(code) = outcome {

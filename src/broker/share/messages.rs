@@ -23,9 +23,9 @@ fn map<T, U>(topics: ByTopic<T>, translate: impl Fn((i32, T)) -> U) -> impl Iter
     topics.into_iter().map(move |(topic, partitions)| (topic, partitions.into_iter().map(&translate).collect()))
 }
 
-fn outcome<T>(code: i16, answer: T) -> Result<T, ErrorCode> {
+fn outcome<T>(code: i16, response: T) -> Result<T, ErrorCode> {
     match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok(answer),
+        ErrorCode::None => Ok(response),
         code => Err(code),
     }
 }
@@ -59,8 +59,8 @@ impl ShareStateCall for InitializeShareState {
         InitializeShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }
 
-    fn results(answer: InitializeShareGroupStateResponse) -> ByTopic<Result<(), ErrorCode>> {
-        outcomes!(answer)
+    fn results(response: InitializeShareGroupStateResponse) -> ByTopic<Result<(), ErrorCode>> {
+        outcomes!(response)
     }
 }
 
@@ -81,8 +81,8 @@ impl ShareStateCall for ReadShareState {
         ReadShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }
 
-    fn results(answer: ReadShareGroupStateResponse) -> ByTopic<Result<StoredShareState, ErrorCode>> {
-        let topics = answer.results.into_iter().map(|topic| {
+    fn results(response: ReadShareGroupStateResponse) -> ByTopic<Result<StoredShareState, ErrorCode>> {
+        let topics = response.results.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|result| {
                 let batches = result.state_batches.iter().map(|batch| {
                     let first = batch.first_offset;
@@ -132,8 +132,8 @@ impl ShareStateCall for WriteShareState {
         WriteShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }
 
-    fn results(answer: WriteShareGroupStateResponse) -> ByTopic<Result<(), ErrorCode>> {
-        outcomes!(answer)
+    fn results(response: WriteShareGroupStateResponse) -> ByTopic<Result<(), ErrorCode>> {
+        outcomes!(response)
     }
 }
 
@@ -152,8 +152,8 @@ impl ShareStateCall for DeleteShareState {
         DeleteShareGroupStateRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }
 
-    fn results(answer: DeleteShareGroupStateResponse) -> ByTopic<Result<(), ErrorCode>> {
-        outcomes!(answer)
+    fn results(response: DeleteShareGroupStateResponse) -> ByTopic<Result<(), ErrorCode>> {
+        outcomes!(response)
     }
 }
 
@@ -173,8 +173,8 @@ impl ShareStateCall for SummarizeShareState {
         ReadShareGroupStateSummaryRequest::default().with_group_id(text(group)).with_topics(topics.map(topic).collect())
     }
 
-    fn results(answer: ReadShareGroupStateSummaryResponse) -> ByTopic<Result<ShareStateSummary, ErrorCode>> {
-        let topics = answer.results.into_iter().map(|topic| {
+    fn results(response: ReadShareGroupStateSummaryResponse) -> ByTopic<Result<ShareStateSummary, ErrorCode>> {
+        let topics = response.results.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|result| {
                 let complete = bridge::carried_i32(&result.unknown_tagged_fields, bridge::DELIVERY_COMPLETE_COUNT);
                 let summary = ShareStateSummary {

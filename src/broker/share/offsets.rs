@@ -108,8 +108,8 @@ impl ShareOffsets {
         offsets: BTreeMap<TopicIdPartition, Offset>,
     ) -> Result<BTreeMap<TopicIdPartition, ErrorCode>, ApiError> {
         let prepared = self.groups.send(group, SetShareOffsets { group: group.clone(), offsets }).await??;
-        let answers = self.initialize(prepared).await;
-        Ok(answers.into_iter().map(|(id, answer)| (id, answer.err().unwrap_or(ErrorCode::None))).collect())
+        let responses = self.initialize(prepared).await;
+        Ok(responses.into_iter().map(|(id, response)| (id, response.err().unwrap_or(ErrorCode::None))).collect())
     }
 
     /// Deletes what is known of the deliveries to a share group without members: of some topics, or of all because the
@@ -123,11 +123,11 @@ impl ShareOffsets {
         let ShareDeletion { partitions } = self.groups.send(group, begin).await??;
         let ids: Vec<TopicIdPartition> = partitions.into_iter().collect();
         let requested = ids.iter().map(|id| DeleteShareState { key: SharePartitionKey::new(group, *id) });
-        let answers = self.persister.ask(requested.collect()).await;
+        let responses = self.persister.ask(requested.collect()).await;
         let mut outcomes = BTreeMap::new();
-        for (id, answer) in ids.iter().zip(answers) {
+        for (id, response) in ids.iter().zip(responses) {
             let outcome = outcomes.entry(id.topic).or_insert(ErrorCode::None);
-            if let Err(code) = answer {
+            if let Err(code) = response {
                 *outcome = code;
             }
         }
@@ -157,9 +157,10 @@ impl ShareOffsets {
         let ShareInitialization { group, state_epoch, partitions } = initialization;
         let state = |(id, start)| InitializeShareState { key: SharePartitionKey::new(&group, id), state_epoch, start };
         let ids: Vec<_> = partitions.keys().copied().collect();
-        let answers = self.persister.ask(partitions.into_iter().map(state).collect()).await;
-        let answers: Vec<_> = ids.into_iter().zip(answers).collect();
-        let with = |is_ok: bool| answers.iter().filter(move |(_, answer)| answer.is_ok() == is_ok).map(|(id, _)| *id);
+        let responses = self.persister.ask(partitions.into_iter().map(state).collect()).await;
+        let responses: Vec<_> = ids.into_iter().zip(responses).collect();
+        let with =
+            |is_ok: bool| responses.iter().filter(move |(_, response)| response.is_ok() == is_ok).map(|(id, _)| *id);
         let changed = SharedPartitionsChanged {
             group: group.clone(),
             initialized: with(true).collect(),
@@ -170,6 +171,6 @@ impl ShareOffsets {
             // A heartbeat to the next coordinator asks for the partitions again.
             tracing::debug!(group = &*group, %code, "share group coordinator changed");
         }
-        answers
+        responses
     }
 }

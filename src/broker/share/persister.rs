@@ -53,7 +53,7 @@ pub trait ShareStateCall: TypedRequest<ShareStateShard> + Clone + Sync {
 }
 
 /// Answers with the places of their requests.
-type PlacedAnswers<Q> = Vec<(usize, Result<<Q as TypedRequest<ShareStateShard>>::Answer, ErrorCode>)>;
+type PlacedResponses<Q> = Vec<(usize, Result<<Q as TypedRequest<ShareStateShard>>::Answer, ErrorCode>)>;
 
 /// Reads and writes the state of share partitions at their share coordinators, on this broker or on another.
 pub struct SharePersister {
@@ -87,23 +87,23 @@ impl SharePersister {
     /// Has the share coordinators decide requests about share partitions, of any groups. One answer for each request,
     /// in order; a retriable error only after the retries have timed out.
     pub async fn ask<Q: ShareStateCall>(&self, requested: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
-        let mut answers: Vec<_> = requested.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
+        let mut responses: Vec<_> = requested.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
         let mut left: Vec<usize> = (0..requested.len()).collect();
         let mut backoff = RETRIES.begin(&self.env);
         while !left.is_empty() {
-            for (place, answer) in Box::pin(self.query_each_coordinator(&requested, &left)).await {
-                answers[place] = answer;
+            for (place, response) in Box::pin(self.query_each_coordinator(&requested, &left)).await {
+                responses[place] = response;
             }
-            left.retain(|place| answers[*place].as_ref().err().is_some_and(|code| is_retriable(*code)));
+            left.retain(|place| responses[*place].as_ref().err().is_some_and(|code| is_retriable(*code)));
             if left.is_empty() || !backoff.wait().await {
                 break;
             }
         }
-        answers
+        responses
     }
 
     /// Sends each of the requests at `places` to its coordinator, once.
-    async fn query_each_coordinator<Q: ShareStateCall>(&self, requested: &[Q], places: &[usize]) -> PlacedAnswers<Q> {
+    async fn query_each_coordinator<Q: ShareStateCall>(&self, requested: &[Q], places: &[usize]) -> PlacedResponses<Q> {
         if self.topics.ensure_internal_topic(SHARE_GROUP_STATE).await.is_err() {
             return Vec::new();
         }
@@ -117,8 +117,8 @@ impl SharePersister {
         let here = by_broker.remove(&self.node).unwrap_or_default();
         let here = here.into_iter().map(|place| {
             let request = requested[place].clone();
-            let answer = self.coordinator.send(&request.key().to_string(), request);
-            async move { (place, answer.await) }
+            let response = self.coordinator.send(&request.key().to_string(), request);
+            async move { (place, response.await) }
         });
         let mut elsewhere = Vec::new();
         for (broker, places) in by_broker {
@@ -126,9 +126,9 @@ impl SharePersister {
             places.into_iter().for_each(|place| by_group.entry(&requested[place].key().group).or_default().push(place));
             elsewhere.extend(by_group.into_values().map(|places| self.query_broker(broker, requested, places)));
         }
-        let (mut answers, others) = tokio::join!(join_all(here), join_all(elsewhere));
-        answers.extend(others.into_iter().flatten());
-        answers
+        let (mut responses, others) = tokio::join!(join_all(here), join_all(elsewhere));
+        responses.extend(others.into_iter().flatten());
+        responses
     }
 
     /// Sends requests of one group to another broker.
@@ -137,7 +137,7 @@ impl SharePersister {
         broker: BrokerId,
         requested: &[Q],
         places: Vec<usize>,
-    ) -> PlacedAnswers<Q> {
+    ) -> PlacedResponses<Q> {
         let mut by_id = BTreeMap::new();
         let mut topics = ByTopic::new();
         for place in places {
@@ -151,15 +151,15 @@ impl SharePersister {
         }
         let group = by_id.values().next().map_or("", |place| &*requested[*place].key().group);
         let message = Q::message(group, topics);
-        let answer = match self.client.send(Destination::Node(broker), Q::VERSION, &message).await {
-            Ok(answer) => answer,
+        let response = match self.client.send(Destination::Node(broker), Q::VERSION, &message).await {
+            Ok(response) => response,
             Err(ClientError::Unavailable { .. }) => return Vec::new(),
             Err(why) => {
                 tracing::debug!(%why, "cannot reach a share coordinator");
                 return by_id.into_values().map(|place| (place, Err(ErrorCode::NetworkException))).collect();
             }
         };
-        let results = Q::results(answer).into_iter().flat_map(|(topic, partitions)| {
+        let results = Q::results(response).into_iter().flat_map(|(topic, partitions)| {
             partitions
                 .into_iter()
                 .map(move |(partition, result)| (TopicIdPartition { topic: topic.into(), partition }, result))
@@ -179,7 +179,7 @@ impl SharePersister {
                     let sent = request.map(|request| self.coordinator.send(&request.key().to_string(), request));
                     async move {
                         match sent {
-                            Ok(answer) => (partition, answer.await),
+                            Ok(response) => (partition, response.await),
                             Err(code) => (partition, Err(code)),
                         }
                     }

@@ -35,14 +35,14 @@ impl TransactionManager {
             return self.write_here(marker, topics).await;
         }
         let count = partitions_of(topics).count();
-        let answer = match self.leaders.send(Destination::Node(leader), VERSION, &request(marker, topics)).await {
-            Ok(answer) => answer,
+        let response = match self.leaders.send(Destination::Node(leader), VERSION, &request(marker, topics)).await {
+            Ok(response) => response,
             Err(why) => {
                 tracing::debug!(%why, "cannot send transaction markers");
                 return vec![why.code(); count];
             }
         };
-        let topics = answer.markers.into_iter().flat_map(|marker| marker.topics);
+        let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
         let codes = topics.flat_map(|topic| topic.partitions).map(|result| ErrorCode::from_code(result.error_code));
         let mut codes: Vec<_> = codes.collect();
         codes.resize(count, ErrorCode::UnknownServerError);

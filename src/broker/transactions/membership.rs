@@ -162,24 +162,24 @@ impl TransactionManager {
             .with_verify_only(!query.adds)
             .with_topics(query.topics.iter().map(topic).collect());
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-        let answer = self.coordinators.send(Destination::Node(broker), VERSION, &request).await;
-        let answer = answer.map_err(|why| {
+        let response = self.coordinators.send(Destination::Node(broker), VERSION, &request).await;
+        let response = response.map_err(|why| {
             tracing::debug!(%why, "request to the transaction coordinator failed");
             match why {
                 ClientError::Unavailable { .. } => ErrorCode::CoordinatorNotAvailable,
                 _ => ErrorCode::NetworkException,
             }
         })?;
-        codes(answer, partitions_of(&query.topics).count())
+        codes(response, partitions_of(&query.topics).count())
     }
 }
 
 /// The codes in an answer, which has one for each partition.
-fn codes(answer: AddPartitionsToTxnResponse, count: usize) -> Result<Vec<ErrorCode>, ErrorCode> {
-    if answer.error_code != 0 {
-        return Err(ErrorCode::from_code(answer.error_code));
+fn codes(response: AddPartitionsToTxnResponse, count: usize) -> Result<Vec<ErrorCode>, ErrorCode> {
+    if response.error_code != 0 {
+        return Err(ErrorCode::from_code(response.error_code));
     }
-    let topics = answer.results_by_transaction.into_iter().flat_map(|transaction| transaction.topic_results);
+    let topics = response.results_by_transaction.into_iter().flat_map(|transaction| transaction.topic_results);
     let partitions = topics.flat_map(|topic| topic.results_by_partition);
     let codes: Vec<_> = partitions.map(|result| ErrorCode::from_code(result.partition_error_code)).collect();
     if codes.len() == count { Ok(codes) } else { Err(ErrorCode::UnknownServerError) }

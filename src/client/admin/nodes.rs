@@ -47,8 +47,15 @@ impl KafkaClient {
             let end = replica.log_end_offset;
             let heard_ms = (fetched_ms >= 0).then(|| now_ms.saturating_sub(fetched_ms).max(0));
             let behind = (end >= 0).then(|| quorum.high_watermark.saturating_sub(end).max(0));
-            let answers = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_SILENCE_MS);
-            QuorumMemberStatus { node: replica.replica_id.0, is_voter, address: None, answers, heard_ms, behind }
+            let responses = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_SILENCE_MS);
+            QuorumMemberStatus {
+                node: replica.replica_id.0,
+                is_voter,
+                address: None,
+                answers: responses,
+                heard_ms,
+                behind,
+            }
         };
         let voters = quorum.current_voters.iter().map(|voter| member(voter, true));
         let members = voters.chain(quorum.observers.iter().map(|observer| member(observer, false))).collect();

@@ -23,7 +23,7 @@ struct StreamsGroupRequest(String);
 
 /// What the response says of its first group.
 #[derive(Default, Debug)]
-struct StreamsGroupAnswer {
+struct StreamsGroupResponse {
     error_code: i16,
     error_message: Option<String>,
     state: String,
@@ -58,12 +58,12 @@ impl KafkaClient {
 }
 
 impl FlexibleFields<'_> {
-    fn response(&mut self) -> Result<Vec<StreamsGroupAnswer>, Malformed> {
+    fn response(&mut self) -> Result<Vec<StreamsGroupResponse>, Malformed> {
         let _throttle_time_ms = self.0.i32()?;
         self.structure(|fields| fields.structures(Self::group))
     }
 
-    fn group(&mut self) -> Result<StreamsGroupAnswer, Malformed> {
+    fn group(&mut self) -> Result<StreamsGroupResponse, Malformed> {
         let error_code = self.0.i16()?;
         let error_message = self.optional_text()?;
         let _id = self.text()?;
@@ -72,7 +72,7 @@ impl FlexibleFields<'_> {
         let sources = self.optional_structure(Self::topology)?.unwrap_or_default();
         let members = self.structures(|fields| fields.member(&sources))?;
         let _authorized_operations = self.0.i32()?;
-        Ok(StreamsGroupAnswer { error_code, error_message, state, epochs, members })
+        Ok(StreamsGroupResponse { error_code, error_message, state, epochs, members })
     }
 
     fn topology(&mut self) -> Result<SubtopologySources, Malformed> {
@@ -189,7 +189,7 @@ impl StreamsGroupRequest {
 
 impl Request for StreamsGroupRequest {
     const KEY: i16 = 89;
-    type Response = StreamsGroupAnswer;
+    type Response = StreamsGroupResponse;
 }
 
 impl Encodable for StreamsGroupRequest {
@@ -203,8 +203,8 @@ impl Encodable for StreamsGroupRequest {
     }
 }
 
-impl Decodable for StreamsGroupAnswer {
-    fn decode<B: ByteBuf>(buf: &mut B, _: i16) -> anyhow::Result<StreamsGroupAnswer> {
+impl Decodable for StreamsGroupResponse {
+    fn decode<B: ByteBuf>(buf: &mut B, _: i16) -> anyhow::Result<StreamsGroupResponse> {
         let body = buf.copy_to_bytes(buf.remaining());
         let groups = FlexibleFields(Cursor::new(&body)).response().map_err(|malformed| anyhow!("{malformed}"))?;
         groups.into_iter().next().ok_or_else(|| anyhow!("the response contains no group"))
@@ -218,7 +218,7 @@ impl Decodable for StreamsGroupRequest {
     }
 }
 
-impl Encodable for StreamsGroupAnswer {
+impl Encodable for StreamsGroupResponse {
     fn encode<B: ByteBufMut>(&self, _: &mut B, version: i16) -> anyhow::Result<()> {
         self.compute_size(version).map(drop)
     }
@@ -233,7 +233,7 @@ impl Message for StreamsGroupRequest {
     const DEPRECATED_VERSIONS: Option<VersionRange> = None;
 }
 
-impl Message for StreamsGroupAnswer {
+impl Message for StreamsGroupResponse {
     const VERSIONS: VersionRange = StreamsGroupRequest::VERSIONS;
     const DEPRECATED_VERSIONS: Option<VersionRange> = None;
 }
@@ -244,7 +244,7 @@ impl HeaderVersion for StreamsGroupRequest {
     }
 }
 
-impl HeaderVersion for StreamsGroupAnswer {
+impl HeaderVersion for StreamsGroupResponse {
     fn header_version(_: i16) -> i16 {
         1
     }

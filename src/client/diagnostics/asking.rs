@@ -9,14 +9,14 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::retry::is_retriable;
 use crate::routes::Destination;
-use ottla_admin::framing::{ADMIN_API, AnswerHead, join_request};
+use ottla_admin::framing::{ADMIN_API, ResponseHead, join_request};
 use ottla_admin::{Gathered, Inquiry, SilentNode};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_peer::PeerFailed;
 
 /// How long [`KafkaClient::ask_all`] waits for a broker.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl KafkaClient {
     /// Asks one broker, and retries by the policy of this client.
@@ -40,21 +40,21 @@ impl KafkaClient {
         let mut nodes: Vec<i32> = self.metadata(Some(&[])).await?.brokers.iter().map(|it| it.node_id.0).collect();
         nodes.sort_unstable();
         let outcomes = join_all(nodes.iter().map(|node| ask(BrokerId(*node)))).await;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut failures = Vec::new();
         for (node, outcome) in nodes.into_iter().zip(outcomes) {
             match outcome {
-                Ok(answer) => answers.push((node, answer)),
+                Ok(response) => responses.push((node, response)),
                 Err(error) => failures.push((node, error)),
             }
         }
-        if answers.is_empty() {
+        if responses.is_empty() {
             // An error that stays, such as a refusal, says more than a broker that is away.
             let error = failures.into_iter().map(|(_, error)| error).min_by_key(|error| is_retriable(error.code()));
             return Err(error.unwrap_or_else(|| unavailable("the cluster has no live brokers".into())));
         }
         let silent = failures.into_iter().map(|(node, error)| SilentNode { node, why: error.into() }).collect();
-        Ok(Gathered { answers, silent })
+        Ok(Gathered { answers: responses, silent })
     }
 
     pub(super) async fn query_briefly<I: Inquiry>(
@@ -62,9 +62,10 @@ impl KafkaClient {
         node: BrokerId,
         body: Bytes,
     ) -> Result<I::Answer, ClientError> {
-        let answer = self.env().timeout(ANSWER_TIMEOUT, self.send_once::<I>(Destination::Node(node), body)).await;
-        let late = || unavailable(format!("broker {node} did not respond within {} seconds", ANSWER_TIMEOUT.as_secs()));
-        answer.unwrap_or_else(|| Err(late()))
+        let response = self.env().timeout(RESPONSE_TIMEOUT, self.send_once::<I>(Destination::Node(node), body)).await;
+        let late =
+            || unavailable(format!("broker {node} did not respond within {} seconds", RESPONSE_TIMEOUT.as_secs()));
+        response.unwrap_or_else(|| Err(late()))
     }
 
     async fn send_once<I: Inquiry>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
@@ -74,8 +75,8 @@ impl KafkaClient {
             ClientError::NoResponse { broker: broker.clone(), api: ADMIN_API, failure }
         };
         let response = self.negotiator.inquire(&broker, body, self.request_timeout).await;
-        let answer = response.and_then(|response| {
-            let (head, rest) = AnswerHead::split(&response).ok_or_else(|| unreadable("the response is too short"))?;
+        let reply = response.and_then(|response| {
+            let (head, rest) = ResponseHead::split(&response).ok_or_else(|| unreadable("the response is too short"))?;
             if head.error_code == 0 {
                 return serde_json::from_slice(rest).map_err(|why| unreadable(&why.to_string()));
             }
@@ -84,7 +85,7 @@ impl KafkaClient {
             let refusal = Refusal { code, subject: format!("admin request \"{}\"", I::NAME), message };
             Err(ClientError::Refused { broker: broker.clone(), api: ADMIN_API, refusal })
         });
-        answer.inspect_err(|error| {
+        reply.inspect_err(|error| {
             self.note_error(error);
             if is_retriable(error.code()) {
                 self.routes.invalidate(to, error);

@@ -32,8 +32,8 @@ pub async fn delay_overview(
     topic: &str,
     count: usize,
 ) -> Result<Option<DelayOverview>, ClientError> {
-    let answers = client.ask_all(&DelaysRequest { topic: topic.to_owned() }).await?.answers;
-    let mut partitions = Vec::from_iter(answers.into_iter().flat_map(|(_, partitions)| partitions));
+    let responses = client.ask_all(&DelaysRequest { topic: topic.to_owned() }).await?.answers;
+    let mut partitions = Vec::from_iter(responses.into_iter().flat_map(|(_, partitions)| partitions));
     // During a leader change, two brokers may report a partition.
     partitions.sort_by_key(|delayed| delayed.partition);
     partitions.dedup_by_key(|delayed| delayed.partition);

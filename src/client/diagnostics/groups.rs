@@ -36,8 +36,8 @@ impl KafkaClient {
     /// The lag of a group in each partition, and its last rebalances; `None` if there is no such group.
     pub async fn group_facts(&self, group: &str) -> Result<Option<GroupDetails>, ClientError> {
         let coordinator = Destination::Coordinator(CoordinatorType::Group, group);
-        let answer = self.ask(coordinator, &InspectGroup { group: group.to_owned() }).await;
-        answer.map_err(|error| error.about(format_args!("group {group}")))
+        let response = self.ask(coordinator, &InspectGroup { group: group.to_owned() }).await;
+        response.map_err(|error| error.about(format_args!("group {group}")))
     }
 }
 
@@ -57,11 +57,11 @@ pub async fn group_rows(
     let mut passed = 0;
     loop {
         request.limit = ROWS_A_REQUEST.min(rows.end - passed);
-        let Gathered { answers, silent } = client.gather(|node| page_of(client, node, &request)).await?;
-        let loading = answers.iter().filter(|(_, page)| page.is_loading);
+        let Gathered { answers: responses, silent } = client.gather(|node| page_of(client, node, &request)).await?;
+        let loading = responses.iter().filter(|(_, page)| page.is_loading);
         let loading = loading.map(|(node, _)| SilentNode { node: *node, why: LOADING.into() });
         found.silent.extend(silent.into_iter().chain(loading));
-        let page = GroupPage::join(&request, answers.into_iter().map(|(_, page)| page).collect());
+        let page = GroupPage::join(&request, responses.into_iter().map(|(_, page)| page).collect());
         let count = page.groups.len();
         request.after = page.groups.last().cloned();
         found.groups.extend(page.groups.into_iter().take(rows.end - passed).skip(rows.start.saturating_sub(passed)));

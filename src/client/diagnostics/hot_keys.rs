@@ -35,7 +35,7 @@ const HOT_SHARE: f64 = 0.1;
 const STRETCH_BYTES: i32 = 128 << 10;
 const FETCHES_AT_ONCE: usize = 4;
 /// For each request, and for all fetches together.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a sample says of the keys of a topic.
 #[derive(Clone, Default, Debug, Serialize)]
@@ -93,8 +93,8 @@ impl KafkaClient {
     }
 
     fn for_sampling(&self) -> KafkaClient {
-        let client = self.with_retries(RetryPolicy { attempts_max: 2, timeout: ANSWER_TIMEOUT, ..self.retries });
-        client.with_request_timeout(ANSWER_TIMEOUT)
+        let client = self.with_retries(RetryPolicy { attempts_max: 2, timeout: RESPONSE_TIMEOUT, ..self.retries });
+        client.with_request_timeout(RESPONSE_TIMEOUT)
     }
 
     /// Reads the stretches, and adds their keys to `found`.
@@ -106,7 +106,7 @@ impl KafkaClient {
     ) -> Result<HotKeys, ClientError> {
         let fetches: Vec<_> = stretches.into_iter().map(|one| self.fetch_stretch(topic, one)).collect();
         let planned = fetches.len();
-        let deadline = self.env().now() + ANSWER_TIMEOUT;
+        let deadline = self.env().now() + RESPONSE_TIMEOUT;
         let mut fetches = stream::iter(fetches).buffered(FETCHES_AT_ONCE);
         let mut counts = KeyCounts::default();
         let mut read = 0;

@@ -35,8 +35,9 @@ impl KafkaClient {
         let id = self.ask(Destination::Any, &job).await?;
         let deadline = self.env().now() + SPREAD_TIMEOUT;
         loop {
-            let Gathered { answers, silent: mut unconfirmed } = self.ask_all(&JobsRequest { id: Some(id) }).await?;
-            let behind = answers.iter().filter(|(_, list)| list.in_effect < id);
+            let Gathered { answers: responses, silent: mut unconfirmed } =
+                self.ask_all(&JobsRequest { id: Some(id) }).await?;
+            let behind = responses.iter().filter(|(_, list)| list.in_effect < id);
             let silent = unconfirmed.len();
             unconfirmed.extend(
                 behind.map(|(node, _)| SilentNode { node: *node, why: "the node has not received the job yet".into() }),

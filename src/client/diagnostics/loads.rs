@@ -48,9 +48,9 @@ pub struct PartitionSkew {
 impl KafkaClient {
     /// The size and the traffic of every topic, with one question to each broker.
     pub async fn topic_loads(&self) -> Result<TopicLoads, ClientError> {
-        let Gathered { answers, silent } = self.ask_all(&TopicLoadsRequest {}).await?;
+        let Gathered { answers: responses, silent } = self.ask_all(&TopicLoadsRequest {}).await?;
         let mut topics = BTreeMap::<String, TopicLoad>::new();
-        for (topic, load) in answers.into_iter().flat_map(|(_, loads)| loads) {
+        for (topic, load) in responses.into_iter().flat_map(|(_, loads)| loads) {
             topics.entry(topic).or_default().add(&load);
         }
         Ok(TopicLoads { topics, silent })
@@ -58,8 +58,9 @@ impl KafkaClient {
 
     /// The offsets, the size and the traffic of each partition of a topic; none if the topic does not exist.
     pub async fn partition_loads(&self, topic: &str) -> Result<PartitionLoads, ClientError> {
-        let Gathered { answers, silent } = self.ask_all(&PartitionLoadsRequest { topic: topic.to_owned() }).await?;
-        let loads = answers.into_iter().flat_map(|(_, loads)| loads);
+        let Gathered { answers: responses, silent } =
+            self.ask_all(&PartitionLoadsRequest { topic: topic.to_owned() }).await?;
+        let loads = responses.into_iter().flat_map(|(_, loads)| loads);
         let partitions: BTreeMap<_, _> = loads.map(|load| (load.partition, load)).collect();
         let mut total = TopicLoad::default();
         partitions.values().for_each(|load| total.add(&load.into()));

@@ -40,11 +40,11 @@ impl KafkaClient {
 }
 
 impl ClusterMirrors {
-    fn joined(Gathered { mut answers, silent }: Gathered<MirrorsReport>) -> ClusterMirrors {
-        answers.sort_by_key(|(_, report)| report.metadata_offset);
-        let MirrorsReport { metadata_offset, mut mirrors } = answers.pop().unwrap_or_default().1;
+    fn joined(Gathered { answers: mut responses, silent }: Gathered<MirrorsReport>) -> ClusterMirrors {
+        responses.sort_by_key(|(_, report)| report.metadata_offset);
+        let MirrorsReport { metadata_offset, mut mirrors } = responses.pop().unwrap_or_default().1;
         // Where two brokers take themselves for the leader, the one with the newer metadata counts.
-        for other in answers.into_iter().rev().flat_map(|(_, report)| report.mirrors) {
+        for other in responses.into_iter().rev().flat_map(|(_, report)| report.mirrors) {
             if let Some(mirror) = mirrors.iter_mut().find(|mirror| mirror.name == other.name) {
                 complete(mirror, other);
             }
@@ -111,8 +111,8 @@ mod tests {
         (0, MirrorsReport { metadata_offset, mirrors: vec![MirrorDetails { topics, ..Default::default() }] })
     }
 
-    fn state_and_lag(answers: Vec<(i32, MirrorsReport)>) -> (MirrorState, Option<i64>) {
-        let joined = ClusterMirrors::joined(Gathered { answers, silent: Vec::new() });
+    fn state_and_lag(responses: Vec<(i32, MirrorsReport)>) -> (MirrorState, Option<i64>) {
+        let joined = ClusterMirrors::joined(Gathered { answers: responses, silent: Vec::new() });
         MirrorFigures::of_topics(&joined.mirrors[0].topics).map(|figures| (figures.state, figures.lag)).unwrap()
     }
 

@@ -19,13 +19,13 @@ use ottla_admin::nodes::{ClusterSurvey, DiskStatus, NodeStatusRequest, SurveyedB
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl KafkaClient {
     /// Whether the cluster is well, with its nodes, disks and quorum. An error only if no broker answers Metadata.
     pub async fn cluster_status(&self, with_history: bool) -> Result<ClusterStatus, ClientError> {
         let cluster = self.describe_cluster().await?;
-        let once = self.with_retries(RetryPolicy::NEVER).with_request_timeout(ANSWER_TIMEOUT);
+        let once = self.with_retries(RetryPolicy::NEVER).with_request_timeout(RESPONSE_TIMEOUT);
         let requested = NodeStatusRequest { with_history };
         let replies = join_all(cluster.brokers.iter().map(|broker| once.reply_of(broker.id, &requested))).await;
         let mut found =
@@ -53,12 +53,12 @@ impl KafkaClient {
     }
 
     async fn reply_of(&self, node: BrokerId, requested: &NodeStatusRequest) -> NodeReply {
-        match self.env().timeout(ANSWER_TIMEOUT, self.ask(Destination::Node(node), requested)).await {
+        match self.env().timeout(RESPONSE_TIMEOUT, self.ask(Destination::Node(node), requested)).await {
             Some(Ok(Some(report))) => NodeReply::Facts(Box::new(report)),
             Some(Ok(None)) => NodeReply::NotAllowed,
             Some(Err(error)) if error.lacks_facts() => NodeReply::WithoutFacts,
             Some(Err(error)) => NodeReply::Silent(error.into()),
-            None => NodeReply::Silent(format!("no response within {} seconds", ANSWER_TIMEOUT.as_secs())),
+            None => NodeReply::Silent(format!("no response within {} seconds", RESPONSE_TIMEOUT.as_secs())),
         }
     }
 

@@ -39,9 +39,9 @@ impl TierOverview {
         self.bucket.is_none() && self.topics.is_empty()
     }
 
-    fn of(Gathered { answers, silent }: Gathered<TierReport>) -> TierOverview {
+    fn of(Gathered { answers: responses, silent }: Gathered<TierReport>) -> TierOverview {
         let mut all = TierOverview { silent, ..TierOverview::default() };
-        for (_, report) in answers {
+        for (_, report) in responses {
             // The broker that writes restore points knows most.
             if all.bucket.as_ref().is_none_or(|bucket| bucket.restore_point_age_ms.is_none()) {
                 all.bucket = report.bucket.or(all.bucket);

@@ -110,9 +110,9 @@ impl KafkaClient {
     async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
         let requested =
             UnstableWritesRequest { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
-        let Gathered { answers, mut silent } = self.ask_all(&requested).await?;
-        let left_out = answers.iter().map(|(_, answer)| answer.left_out).sum();
-        let mut writes: Vec<_> = answers.into_iter().flat_map(|(_, answer)| answer.writes).collect();
+        let Gathered { answers: responses, mut silent } = self.ask_all(&requested).await?;
+        let left_out = responses.iter().map(|(_, response)| response.left_out).sum();
+        let mut writes: Vec<_> = responses.into_iter().flat_map(|(_, response)| response.writes).collect();
         let producer_ids = Vec::from_iter(writes.iter().map(|write| write.producer_id).collect::<BTreeSet<_>>());
         if producer_ids.is_empty() {
             return Ok(OpenTransactions { silent, ..OpenTransactions::default() });
@@ -122,7 +122,8 @@ impl KafkaClient {
         silent.extend(coordinators.silent.iter().cloned());
         if writes.iter().any(|write| owners.standing(write).0 == TransactionStanding::Hanging) {
             let again = self.ask_all(&requested).await?;
-            let open: BTreeSet<_> = again.answers.iter().flat_map(|(_, answer)| &answer.writes).map(identity).collect();
+            let open: BTreeSet<_> =
+                again.answers.iter().flat_map(|(_, response)| &response.writes).map(identity).collect();
             writes.retain(|write| open.contains(&identity(write)));
             silent.extend(again.silent.iter().cloned());
         }
@@ -205,12 +206,13 @@ struct KnownOwners<'a> {
 
 impl<'a> KnownOwners<'a> {
     fn of(coordinators: &'a Gathered<TransactionOwners>) -> KnownOwners<'a> {
-        let answers = || coordinators.answers.iter().map(|(_, answer)| answer);
-        let shards: BTreeSet<_> = answers().flat_map(|answer| &answer.shards).collect();
-        let is_complete = coordinators.silent.is_empty() && answers().all(|answer| answer.shard_count == shards.len());
+        let responses = || coordinators.answers.iter().map(|(_, response)| response);
+        let shards: BTreeSet<_> = responses().flat_map(|response| &response.shards).collect();
+        let is_complete =
+            coordinators.silent.is_empty() && responses().all(|response| response.shard_count == shards.len());
         let mut by_producer = BTreeMap::<_, Vec<_>>::new();
         let mut partitions = BTreeSet::new();
-        for owner in answers().flat_map(|answer| &answer.owners) {
+        for owner in responses().flat_map(|response| &response.owners) {
             by_producer.entry(owner.producer_id).or_default().push(owner);
             for (topic, indexes) in &owner.topics {
                 partitions.extend(indexes.iter().map(|index| (owner.producer_id, topic.as_str(), *index)));
@@ -400,8 +402,9 @@ mod tests {
             timeout_ms: Some(60_000),
             topics: vec![("t".into(), vec![partition])],
         }));
-        let answers = vec![(1, TransactionOwners { owners, shards: shards.to_vec(), shard_count: 2 })];
-        let gathered = Gathered { answers, silent: vec![SilentNode { node: 2, why: String::new() }; silent] };
+        let responses = vec![(1, TransactionOwners { owners, shards: shards.to_vec(), shard_count: 2 })];
+        let gathered =
+            Gathered { answers: responses, silent: vec![SilentNode { node: 2, why: String::new() }; silent] };
         let write = UnstableWrite { topic: "t".into(), producer_id: 7, ..UnstableWrite::default() };
         OpenTransactions { transactions: KnownOwners::of(&gathered).join(vec![write]), ..OpenTransactions::default() }
     }

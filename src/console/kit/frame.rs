@@ -3,10 +3,10 @@
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::percent_decode_str;
 
-use super::answer::ConsolePage;
 use super::link::Link;
 use super::menu::MenuEntry;
 use super::parts::{Tone, banner, icon, logo, name};
+use super::response::ConsolePage;
 use super::visit::ConsoleState;
 use crate::assets::asset_url;
 use ottla_base::phrases::printable;

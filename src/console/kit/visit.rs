@@ -4,8 +4,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::answer::{PageFailure, UPDATES};
 use super::link::Link;
+use super::response::{PageFailure, UPDATES};
 use super::uploads::Uploads;
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
@@ -43,7 +43,7 @@ pub(crate) struct Visit {
     pub query: WebQuery,
     /// The fields of a POST.
     pub form: Option<Arc<WebQuery>>,
-    /// True if the script asks, and takes [`super::PageAnswer::Updates`].
+    /// True if the script asks, and takes [`super::PageResponse::Updates`].
     pub wants_updates: bool,
     /// False for HTTP/1.0, in which only its length shows that a download is complete.
     pub has_chunks: bool,

@@ -8,7 +8,7 @@ use super::PageRoutes;
 use super::topics::until_seen;
 use crate::kit::forms::field;
 use crate::kit::parts::{empty, name};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::{byte_size, counted};
 use ottla_client::{QuotaKind, QuotaOwner, QuotaRates};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -133,7 +133,7 @@ async fn alter(visit: &Visit, owner: &QuotaOwner, changes: &[(&str, Option<f64>)
     })
     .await;
     let verb = if changes.iter().any(|(_, limit)| limit.is_some()) { "Set" } else { "Removed" };
-    PageAnswer::done(visit.link(&["quotas"]), format!("{verb} quota for {owner}"))
+    PageResponse::done(visit.link(&["quotas"]), format!("{verb} quota for {owner}"))
 }
 
 async fn named_quota(visit: &Visit) -> Result<(QuotaOwner, QuotaRates), PageFailure> {

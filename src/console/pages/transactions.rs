@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::PageRoutes;
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, badge, banner, card, empty, name, none, silent_nodes};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::ids::ProducerId;
 use ottla_base::phrases::{counted, grouped, time_span};
 use ottla_client::diagnostics::{TransactionStanding, UnendedTransaction};
@@ -121,7 +121,7 @@ async fn abort(visit: Visit) -> PageOutcome {
     let producer_id = producer_of(&visit)?;
     let partitions = counted(visit.client().abort_hanging(producer_id).await?.len(), "partition");
     let notice = format!("Aborted the transaction of producer {producer_id} in {partitions}");
-    PageAnswer::done(visit.link(&["transactions"]), notice)
+    PageResponse::done(visit.link(&["transactions"]), notice)
 }
 
 fn producer_of(visit: &Visit) -> Result<ProducerId, PageFailure> {

@@ -14,7 +14,7 @@ use super::requests::{
     CommitOffsets, CommitPartition, CommitTopic, DeleteOffsets, FetchOffsets, FetchedOffset, FetchedTopic, GroupTimer,
     TopicOffsetsDeleted, TopicOutcome,
 };
-use super::table::GroupAnswer;
+use super::table::GroupResponse;
 use crate::message::STRING_BYTES_MAX;
 use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
@@ -86,8 +86,8 @@ impl GroupShard {
             let timer = GroupTimer::Session(request.group.clone(), request.member_id.clone());
             timers.push(TimerChange::Set(timer, after(now, timeout_ms)));
         }
-        let answers = vec![(id, Ok(GroupAnswer::CommitOffsets(outcomes)))];
-        Decision { records, transaction: request.transaction, answers, timers, ..Decision::nothing() }
+        let responses = vec![(id, Ok(GroupResponse::CommitOffsets(outcomes)))];
+        Decision { records, transaction: request.transaction, answers: responses, timers, ..Decision::nothing() }
     }
 
     fn check_commit(&self, request: &CommitOffsets) -> Result<Option<i32>, ErrorCode> {
@@ -181,8 +181,8 @@ impl GroupShard {
             let partitions = indexes.into_iter().map(|index| (index, code)).collect();
             outcomes.push(TopicOutcome { topic, partitions });
         }
-        let answers = vec![(id, Ok(GroupAnswer::DeleteOffsets(outcomes)))];
-        Decision { records, answers, ..Decision::nothing() }
+        let responses = vec![(id, Ok(GroupResponse::DeleteOffsets(outcomes)))];
+        Decision { records, answers: responses, ..Decision::nothing() }
     }
 
     /// Deletes the offsets of topics that the cluster deleted.
@@ -194,8 +194,9 @@ impl GroupShard {
         let deleted: BTreeSet<TopicId> = topics.iter().map(|(_, topic_id)| *topic_id).collect();
         let shares = self.groups.keys().filter_map(|id| self.share(id)?.without_topics(id, &deleted));
         shares.for_each(|record| tombstones.push(record));
-        let answers = vec![(id, Ok(GroupAnswer::DeleteTopicOffsets(TopicOffsetsDeleted { more: tombstones.is_full })))];
-        Decision { records: tombstones.records, answers, ..Decision::nothing() }
+        let responses =
+            vec![(id, Ok(GroupResponse::DeleteTopicOffsets(TopicOffsetsDeleted { more: tombstones.is_full })))];
+        Decision { records: tombstones.records, answers: responses, ..Decision::nothing() }
     }
 
     /// Deletes expired offsets, and groups without members and offsets.

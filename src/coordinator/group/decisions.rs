@@ -5,7 +5,7 @@ use super::causes::RebalanceNotes;
 use super::modern::update::ModernUpdate;
 use super::modern::{GroupKind, ModernGroup};
 use super::requests::{GroupId, GroupState};
-use super::table::GroupAnswer;
+use super::table::GroupResponse;
 use super::types::Group;
 use super::update::ClassicUpdate;
 use crate::shard::{Decision, RequestId};
@@ -61,8 +61,8 @@ where
     }
 
     /// Answers one request, and takes the changes into effect.
-    pub(super) fn answer(mut self, id: RequestId, answer: Result<GroupAnswer, ErrorCode>) -> Decision<GroupShard> {
-        self.answers.push((id, answer));
+    pub(super) fn answer(mut self, id: RequestId, response: Result<GroupResponse, ErrorCode>) -> Decision<GroupShard> {
+        self.answers.push((id, response));
         self.into_decision()
     }
 }
@@ -72,15 +72,15 @@ pub(super) fn change<'a, K: GroupKind, T>(
     update: Result<ModernUpdate<'a, K>, ApiError>,
     id: RequestId,
     change: impl FnOnce(&mut ModernUpdate<'a, K>) -> Result<T, ApiError>,
-    answer: fn(Result<T, ApiError>) -> GroupAnswer,
+    response: fn(Result<T, ApiError>) -> GroupResponse,
 ) -> Decision<GroupShard>
 where
     Group: From<ModernGroup<K>>,
 {
     let changed = update.and_then(|mut update| change(&mut update).map(|outcome| (update, outcome)));
     match changed {
-        Ok((update, outcome)) => update.answer(id, Ok(answer(Ok(outcome)))),
-        Err(refused) => Decision::answer(id, answer(Err(refused))),
+        Ok((update, outcome)) => update.answer(id, Ok(response(Ok(outcome)))),
+        Err(refused) => Decision::answer(id, response(Err(refused))),
     }
 }
 

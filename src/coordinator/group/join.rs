@@ -9,7 +9,7 @@ use super::classic::ClassicPhase;
 use super::limits::after;
 use super::members::ClassicMember;
 use super::requests::{GroupTimer, JoinGroup, MemberId};
-use super::table::GroupAnswer;
+use super::table::GroupResponse;
 use super::update::ClassicUpdate;
 use crate::message::STRING_BYTES_MAX;
 use crate::shard::{RequestId, TimerChange};
@@ -88,7 +88,7 @@ impl ClassicUpdate {
         };
         if is_current {
             let joined = self.joined(&request.member_id);
-            self.answers.push((id, Ok(GroupAnswer::JoinGroup(Ok(joined)))));
+            self.answers.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             return;
         }
         let member_id = request.member_id.clone();
@@ -152,7 +152,7 @@ impl ClassicUpdate {
                     joined.leader = old_leader.unwrap_or_default();
                     joined.members = Vec::new();
                 }
-                self.answers.push((id, Ok(GroupAnswer::JoinGroup(Ok(joined)))));
+                self.answers.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             }
             // The leader may be assigning to the old id already.
             ClassicPhase::Stable | ClassicPhase::CompletingRebalance => self.prepare_rebalance(),

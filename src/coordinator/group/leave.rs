@@ -5,7 +5,7 @@
 
 use super::causes::RebalanceCause;
 use super::requests::{LeaveGroup, Leaving, Left};
-use super::table::GroupAnswer;
+use super::table::GroupResponse;
 use super::update::ClassicUpdate;
 use crate::shard::RequestId;
 use ottla_base::error::ErrorCode;
@@ -22,7 +22,7 @@ impl ClassicUpdate {
             };
             left.push(Left { member_id: leaving.member_id, instance_id: leaving.instance_id, code });
         }
-        self.answers.push((id, Ok(GroupAnswer::LeaveGroup(left))));
+        self.answers.push((id, Ok(GroupResponse::LeaveGroup(left))));
         if self.group.members.len() < members_before {
             self.rebalance();
         } else {

@@ -80,7 +80,7 @@ pub use self::streams::messages::*;
 pub use self::streams::record as streams_records;
 pub use self::streams::tasks::{TaskId, Tasks, lists as task_lists, tasks as tasks_of};
 pub use self::streams::topology::StreamsStatus;
-pub use self::table::{GroupAnswer, GroupRequest};
+pub use self::table::{GroupRequest, GroupResponse};
 use self::types::Group;
 use self::update::ClassicUpdate;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
@@ -193,7 +193,7 @@ impl GroupShard {
     ) -> Decision<GroupShard> {
         let checked = request.check(&context.config.broker().group_consumer_assignors);
         let update = checked.and_then(|()| self.consumer_to_join(context, request));
-        change(update, id, |update| update.heartbeat(request), GroupAnswer::ConsumerGroupHeartbeat)
+        change(update, id, |update| update.heartbeat(request), GroupResponse::ConsumerGroupHeartbeat)
     }
 
     /// What tools see of a group, or Kafka's sentence about one that is missing or not of this type.
@@ -219,7 +219,7 @@ impl GroupShard {
             return update.into_decision();
         }
         let joined = update.join(&request);
-        update.answer(id, Ok(GroupAnswer::JoinGroup(joined)))
+        update.answer(id, Ok(GroupResponse::JoinGroup(joined)))
     }
 
     fn join(&self, context: &DecisionContext<'_>, request: JoinGroup, id: RequestId) -> Decision<GroupShard> {
@@ -248,13 +248,13 @@ impl GroupShard {
             }
             return update.into_decision();
         };
-        Decision::answer(id, GroupAnswer::JoinGroup(Err(JoinRefused { code, member_id: request.member_id })))
+        Decision::answer(id, GroupResponse::JoinGroup(Err(JoinRefused { code, member_id: request.member_id })))
     }
 
     fn sync(&self, context: &DecisionContext<'_>, request: SyncGroup, id: RequestId) -> Decision<GroupShard> {
         if let Some(mut update) = self.consumer(context, &request.group) {
             let synced = update.sync(&request);
-            return update.answer(id, synced.map(GroupAnswer::SyncGroup));
+            return update.answer(id, synced.map(GroupResponse::SyncGroup));
         }
         let group = self.classic(&request.group).ok_or(ErrorCode::UnknownMemberId);
         if let Err(code) = group.and_then(|group| group.check_sync(&request)) {
@@ -268,7 +268,7 @@ impl GroupShard {
     fn heartbeat(&self, context: &DecisionContext<'_>, request: GroupHeartbeat, id: RequestId) -> Decision<GroupShard> {
         if let Some(mut update) = self.consumer(context, &request.group) {
             let alive = update.classic_heartbeat(&request);
-            return update.answer(id, alive.map(GroupAnswer::GroupHeartbeat));
+            return update.answer(id, alive.map(GroupResponse::GroupHeartbeat));
         }
         let group = self.classic(&request.group).ok_or(ErrorCode::UnknownMemberId);
         let (outcome, member) = match group.and_then(|group| Ok((group.heartbeat(), group.check_heartbeat(&request)?)))
@@ -278,13 +278,13 @@ impl GroupShard {
         };
         let deadline = after(context.now, member.session_timeout_ms);
         let timers = vec![TimerChange::Set(GroupTimer::Session(request.group, request.member_id), deadline)];
-        Decision { timers, answers: vec![(id, outcome.map(GroupAnswer::GroupHeartbeat))], ..Decision::nothing() }
+        Decision { timers, answers: vec![(id, outcome.map(GroupResponse::GroupHeartbeat))], ..Decision::nothing() }
     }
 
     fn leave(&self, context: &DecisionContext<'_>, request: LeaveGroup, id: RequestId) -> Decision<GroupShard> {
         if let Some(mut update) = self.consumer(context, &request.group) {
             let left = update.leave_group(request);
-            return update.answer(id, Ok(GroupAnswer::LeaveGroup(left)));
+            return update.answer(id, Ok(GroupResponse::LeaveGroup(left)));
         }
         if self.is_foreign(&request.group) {
             let refused = |leaving: Leaving| {
@@ -292,7 +292,7 @@ impl GroupShard {
                 Left { member_id, instance_id, code: ErrorCode::UnknownMemberId }
             };
             let left = request.members.into_iter().map(refused).collect();
-            return Decision::answer(id, GroupAnswer::LeaveGroup(left));
+            return Decision::answer(id, GroupResponse::LeaveGroup(left));
         }
         let mut update = self.update(context, &request.group);
         update.leave(request, id);
@@ -380,7 +380,7 @@ impl GroupShard {
         let notes = RebalanceNotes { sign_of_life, ..RebalanceNotes::default() };
         let group = self.groups.get(&request.group).map(|entry| entry.group.clone());
         let next = group.map(|group| SoftGroup { id: request.group, was: group.state(), group, now, notes });
-        Decision { next, ..Decision::answer(id, GroupAnswer::MemberStillConnected(())) }
+        Decision { next, ..Decision::answer(id, GroupResponse::MemberStillConnected(())) }
     }
 
     fn delete(&self, group_id: &GroupId, id: RequestId) -> Decision<GroupShard> {
@@ -392,7 +392,7 @@ impl GroupShard {
         }
         let mut records = self.offsets.tombstones_of_group(group_id);
         records.extend(group.tombstones(group_id));
-        Decision { records, ..Decision::answer(id, GroupAnswer::DeleteGroup(())) }
+        Decision { records, ..Decision::answer(id, GroupResponse::DeleteGroup(())) }
     }
 
     fn type_of(&self, id: &GroupId) -> Option<GroupType> {
@@ -469,7 +469,7 @@ impl GroupShard {
 
 impl Shard for GroupShard {
     type Request = GroupRequest;
-    type Answer = GroupAnswer;
+    type Answer = GroupResponse;
     type Record = GroupRecord;
     type Soft = SoftGroup;
     type Timer = GroupTimer;
@@ -482,17 +482,17 @@ impl Shard for GroupShard {
             GroupRequest::LeaveGroup(request) => self.leave(context, request, id),
             GroupRequest::CommitOffsets(request) => self.commit_offsets(context, request, id),
             GroupRequest::FetchOffsets(request) => match self.fetch_offsets(context, request) {
-                Ok(fetched) => Decision::answer(id, GroupAnswer::FetchOffsets(fetched)),
+                Ok(fetched) => Decision::answer(id, GroupResponse::FetchOffsets(fetched)),
                 Err(code) => Decision::refuse(id, code),
             },
             GroupRequest::DescribeGroup(DescribeGroup(group)) => {
                 let described = self.described(&group, "classic", self.classic(&group).map(ClassicGroup::describe));
-                Decision::answer(id, GroupAnswer::DescribeGroup(described))
+                Decision::answer(id, GroupResponse::DescribeGroup(described))
             }
-            GroupRequest::ListGroups(request) => Decision::answer(id, GroupAnswer::ListGroups(self.list(&request))),
-            GroupRequest::SummarizeGroups(_) => Decision::answer(id, GroupAnswer::SummarizeGroups(self.overview())),
+            GroupRequest::ListGroups(request) => Decision::answer(id, GroupResponse::ListGroups(self.list(&request))),
+            GroupRequest::SummarizeGroups(_) => Decision::answer(id, GroupResponse::SummarizeGroups(self.overview())),
             GroupRequest::ReadGroupStandings(requested) => {
-                Decision::answer(id, GroupAnswer::ReadGroupStandings(self.standings(context, &requested)))
+                Decision::answer(id, GroupResponse::ReadGroupStandings(self.standings(context, &requested)))
             }
             GroupRequest::MemberStillConnected(request) => self.still_connected(context.now, request, id),
             GroupRequest::DeleteGroup(DeleteGroup(group)) => self.delete(&group, id),
@@ -502,16 +502,16 @@ impl Shard for GroupShard {
             GroupRequest::StreamsGroupHeartbeat(request) => self.streams_heartbeat(context, &request, id),
             GroupRequest::DescribeStreamsGroup(DescribeStreamsGroup(group)) => {
                 let described = self.described(&group, "streams", self.streams(&group).map(StreamsGroup::describe));
-                Decision::answer(id, GroupAnswer::DescribeStreamsGroup(described))
+                Decision::answer(id, GroupResponse::DescribeStreamsGroup(described))
             }
             GroupRequest::ShareGroupHeartbeat(request) => self.share_heartbeat(context, &request, id),
             GroupRequest::DescribeShareGroup(DescribeShareGroup(group)) => {
                 let described = self.described(&group, "share", self.share(&group).map(ShareGroup::describe));
-                Decision::answer(id, GroupAnswer::DescribeShareGroup(described))
+                Decision::answer(id, GroupResponse::DescribeShareGroup(described))
             }
             GroupRequest::ListSharedPartitions(ListSharedPartitions(group)) => {
                 let partitions = self.share(&group).map_or_else(Vec::new, ShareGroup::shared_partitions);
-                Decision::answer(id, GroupAnswer::ListSharedPartitions(partitions))
+                Decision::answer(id, GroupResponse::ListSharedPartitions(partitions))
             }
             GroupRequest::SharedPartitionsChanged(change) => self.shared_partitions_changed(context, &change, id),
             GroupRequest::SetShareOffsets(request) => self.set_share_offsets(context, &request, id),
@@ -522,7 +522,7 @@ impl Shard for GroupShard {
                     _ => None,
                 };
                 let described = self.described(&group, "consumer", described);
-                Decision::answer(id, GroupAnswer::DescribeConsumerGroup(described))
+                Decision::answer(id, GroupResponse::DescribeConsumerGroup(described))
             }
         }
     }

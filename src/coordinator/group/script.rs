@@ -76,9 +76,9 @@ impl Scripted for GroupShard {
         show_record(record)
     }
 
-    fn show_answer(id: RequestId, verb: &str, answer: Result<GroupAnswer, ErrorCode>) -> String {
-        let answer = answer.map_or_else(|code| format!("{verb} {code}"), |answer| show_answer(&answer));
-        format!("#{id} {answer}")
+    fn show_response(id: RequestId, verb: &str, response: Result<GroupResponse, ErrorCode>) -> String {
+        let response = response.map_or_else(|code| format!("{verb} {code}"), |response| show_response(&response));
+        format!("#{id} {response}")
     }
 
     /// The journal gives the same groups and offsets again, but for soft state.
@@ -327,38 +327,38 @@ fn show_record(record: &GroupRecord) -> String {
     }
 }
 
-fn show_answer(answer: &GroupAnswer) -> String {
-    if let Some(text) = share::script::show_answer(answer).or_else(|| streams::script::show_answer(answer)) {
+fn show_response(response: &GroupResponse) -> String {
+    if let Some(text) = share::script::show_response(response).or_else(|| streams::script::show_response(response)) {
         return text;
     }
-    match answer {
-        GroupAnswer::JoinGroup(Ok(joined)) => show_joined(joined),
-        GroupAnswer::JoinGroup(Err(refused)) if refused.member_id.is_empty() => format!("join {}", refused.code),
-        GroupAnswer::JoinGroup(Err(refused)) => format!("join {} {}", refused.code, refused.member_id),
-        GroupAnswer::SyncGroup(synced) => format!("synced {}", show_bytes(&synced.assignment)),
-        GroupAnswer::GroupHeartbeat(()) => "alive".to_owned(),
-        GroupAnswer::SummarizeGroups(groups) => format!("overview of {} groups", groups.len()),
-        GroupAnswer::LeaveGroup(left) => {
+    match response {
+        GroupResponse::JoinGroup(Ok(joined)) => show_joined(joined),
+        GroupResponse::JoinGroup(Err(refused)) if refused.member_id.is_empty() => format!("join {}", refused.code),
+        GroupResponse::JoinGroup(Err(refused)) => format!("join {} {}", refused.code, refused.member_id),
+        GroupResponse::SyncGroup(synced) => format!("synced {}", show_bytes(&synced.assignment)),
+        GroupResponse::GroupHeartbeat(()) => "alive".to_owned(),
+        GroupResponse::SummarizeGroups(groups) => format!("overview of {} groups", groups.len()),
+        GroupResponse::LeaveGroup(left) => {
             let one = |left: &Left| format!(" {}={}", name(&left.member_id, left.instance_id.as_deref()), left.code);
             format!("left{}", left.iter().map(one).collect::<String>())
         }
-        GroupAnswer::CommitOffsets(topics) => format!("committed{}", show_outcomes(topics)),
-        GroupAnswer::FetchOffsets(topics) => format!("fetched{}", show_fetched(topics)),
-        GroupAnswer::DescribeGroup(Ok(group)) => show_described(group),
-        GroupAnswer::DescribeGroup(Err(refused)) => format!("describe {refused}"),
-        GroupAnswer::ListGroups(groups) => {
+        GroupResponse::CommitOffsets(topics) => format!("committed{}", show_outcomes(topics)),
+        GroupResponse::FetchOffsets(topics) => format!("fetched{}", show_fetched(topics)),
+        GroupResponse::DescribeGroup(Ok(group)) => show_described(group),
+        GroupResponse::DescribeGroup(Err(refused)) => format!("describe {refused}"),
+        GroupResponse::ListGroups(groups) => {
             let one = |listed: &ListedGroup| format!(" {}={}", listed.group, listed.state.name());
             format!("listed{}", groups.iter().map(one).collect::<String>())
         }
-        GroupAnswer::ReadGroupStandings(groups) => groups.iter().map(show_rebalances).collect(),
-        GroupAnswer::MemberStillConnected(()) => "noted".to_owned(),
-        GroupAnswer::DeleteGroup(()) => "deleted".to_owned(),
-        GroupAnswer::DeleteOffsets(topics) => format!("offsets deleted{}", show_outcomes(topics)),
-        GroupAnswer::ConsumerGroupHeartbeat(Ok(alive)) => consumer::script::show_alive(alive),
-        GroupAnswer::ConsumerGroupHeartbeat(Err(refused)) => format!("beat {}", refused.code),
-        GroupAnswer::DescribeConsumerGroup(Ok(group)) => consumer::script::show_described(group),
-        GroupAnswer::DescribeConsumerGroup(Err(refused)) => format!("describe-consumer {}", refused.code),
-        GroupAnswer::DeleteTopicOffsets(TopicOffsetsDeleted { more }) => format!("topics deleted more={more}"),
+        GroupResponse::ReadGroupStandings(groups) => groups.iter().map(show_rebalances).collect(),
+        GroupResponse::MemberStillConnected(()) => "noted".to_owned(),
+        GroupResponse::DeleteGroup(()) => "deleted".to_owned(),
+        GroupResponse::DeleteOffsets(topics) => format!("offsets deleted{}", show_outcomes(topics)),
+        GroupResponse::ConsumerGroupHeartbeat(Ok(alive)) => consumer::script::show_alive(alive),
+        GroupResponse::ConsumerGroupHeartbeat(Err(refused)) => format!("beat {}", refused.code),
+        GroupResponse::DescribeConsumerGroup(Ok(group)) => consumer::script::show_described(group),
+        GroupResponse::DescribeConsumerGroup(Err(refused)) => format!("describe-consumer {}", refused.code),
+        GroupResponse::DeleteTopicOffsets(TopicOffsetsDeleted { more }) => format!("topics deleted more={more}"),
         _ => unreachable!("shown above"),
     }
 }

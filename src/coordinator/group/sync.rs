@@ -11,7 +11,7 @@ use super::causes::RebalanceCause;
 use super::classic::{ClassicGroup, ClassicPhase};
 use super::members::ClassicMember;
 use super::requests::{GroupHeartbeat, GroupTimer, MemberId, SyncGroup, Synced};
-use super::table::GroupAnswer;
+use super::table::GroupResponse;
 use super::update::ClassicUpdate;
 use crate::shard::{RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
@@ -59,7 +59,7 @@ impl ClassicUpdate {
             }
         } else if let Some(member) = self.group.members.get(&request.member_id) {
             let assignment = member.assignment.clone();
-            self.answers.push((id, Ok(GroupAnswer::SyncGroup(self.synced(assignment)))));
+            self.answers.push((id, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
         }
         self.group.unsynced.remove(&request.member_id);
         if self.group.unsynced.is_empty() {
@@ -87,7 +87,7 @@ impl ClassicUpdate {
         for member_id in member_ids {
             let waits = |member: &mut ClassicMember| Some((member.syncing.take()?, member.assignment.clone()));
             let Some((parked, assignment)) = self.group.members.change(&member_id, waits).flatten() else { continue };
-            self.answers.push((parked, Ok(GroupAnswer::SyncGroup(self.synced(assignment)))));
+            self.answers.push((parked, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
             // Its session may have run out unnoticed while it waited.
             self.set_session_timer(&member_id);
         }

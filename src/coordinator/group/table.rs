@@ -9,7 +9,7 @@ use crate::requests::typed_requests;
 use ottla_base::error::ApiError;
 
 typed_requests! {
-    GroupRequest, GroupAnswer;
+    GroupRequest, GroupResponse;
     JoinGroup -> Result<Joined, JoinRefused>;
     SyncGroup -> Synced;
     GroupHeartbeat -> ();

@@ -17,7 +17,7 @@ use super::limits::{GroupLimits, after};
 use super::members::ClassicMember;
 use super::record::GroupRecord;
 use super::requests::{GroupId, GroupState, GroupTimer, JoinRefused, Joined, MemberId};
-use super::table::GroupAnswer;
+use super::table::GroupResponse;
 use crate::shard::{RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
@@ -31,7 +31,7 @@ pub(super) struct ClassicUpdate {
     /// The group as it will be.
     pub(super) group: ClassicGroup,
     pub(super) records: Vec<GroupRecord>,
-    pub(super) answers: Vec<(RequestId, Result<GroupAnswer, ErrorCode>)>,
+    pub(super) answers: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
     pub(super) timers: Vec<TimerChange<GroupTimer>>,
     pub(super) notes: RebalanceNotes,
 }
@@ -42,9 +42,9 @@ impl ClassicUpdate {
         let was = group.state();
         let notes = RebalanceNotes::default();
         let records = Vec::new();
-        let answers = Vec::new();
+        let responses = Vec::new();
         let timers = Vec::new();
-        ClassicUpdate { id, was, now, limits, group, records, answers, timers, notes }
+        ClassicUpdate { id, was, now, limits, group, records, answers: responses, timers, notes }
     }
 
     /// Notes an event of a member that the group has, for the history of rebalances.
@@ -162,7 +162,7 @@ impl ClassicUpdate {
             };
             if let Some(parked) = self.group.members.change(&member_id, answered).flatten() {
                 let joined = self.joined(&member_id);
-                self.answers.push((parked, Ok(GroupAnswer::JoinGroup(Ok(joined)))));
+                self.answers.push((parked, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             }
             self.set_session_timer(&member_id);
             self.group.unsynced.insert(member_id);
@@ -240,7 +240,7 @@ impl ClassicUpdate {
     /// Answers a join with a refusal.
     pub(super) fn refuse_join(&mut self, id: RequestId, code: ErrorCode, member_id: &str) {
         let refused = JoinRefused { code, member_id: Arc::from(member_id) };
-        self.answers.push((id, Ok(GroupAnswer::JoinGroup(Err(refused)))));
+        self.answers.push((id, Ok(GroupResponse::JoinGroup(Err(refused)))));
     }
 
     /// Starts the member's session anew.

@@ -85,7 +85,7 @@ impl ShareStateShard {
             complete_count: if start < 0 { -1 } else { 0 },
         };
         let records = vec![ShareStateRecord::Snapshot(key, Some(snapshot))];
-        Ok((records, ShareStateAnswer::InitializeShareState(())))
+        Ok((records, ShareStateResponse::InitializeShareState(())))
     }
 
     fn read(&self, context: &DecisionContext<'_>, request: ReadShareState) -> Outcome {
@@ -103,7 +103,7 @@ impl ShareStateShard {
             true => Vec::new(),
             false => vec![next_record(context, key, state, fences)],
         };
-        Ok((records, ShareStateAnswer::ReadShareState(stored)))
+        Ok((records, ShareStateResponse::ReadShareState(stored)))
     }
 
     fn write(&self, context: &DecisionContext<'_>, request: WriteShareState) -> Outcome {
@@ -118,7 +118,7 @@ impl ShareStateShard {
         let snapshot_epoch = state.snapshot_epoch;
         let leader_epoch = state.leader_epoch;
         let update = ShareUpdate { snapshot_epoch, leader_epoch, start, batches, complete_count };
-        Ok((vec![next_record(context, key, state, update)], ShareStateAnswer::WriteShareState(())))
+        Ok((vec![next_record(context, key, state, update)], ShareStateResponse::WriteShareState(())))
     }
 
     /// The state of a share partition for a leader that is not fenced.
@@ -142,20 +142,20 @@ impl ShareStateShard {
             start: state.start,
             complete_count: state.complete_count,
         });
-        Ok((Vec::new(), ShareStateAnswer::SummarizeShareState(summary)))
+        Ok((Vec::new(), ShareStateResponse::SummarizeShareState(summary)))
     }
 
     fn delete(&self, key: SharePartitionKey) -> Outcome {
         let is_known = self.states.contains_key(&key);
         let records = is_known.then_some(ShareStateRecord::Snapshot(key, None)).into_iter().collect();
-        Ok((records, ShareStateAnswer::DeleteShareState(())))
+        Ok((records, ShareStateResponse::DeleteShareState(())))
     }
 
     fn delete_topics(&self, request: &DeleteTopicShareState) -> Outcome {
         let mut gone = self.states.keys().filter(|key| request.0.contains(&key.topic));
         let deleted = gone.by_ref().take(DELETED_MAX).map(|key| ShareStateRecord::Snapshot(key.clone(), None));
         let records = deleted.collect();
-        Ok((records, ShareStateAnswer::DeleteTopicShareState(gone.next().is_some())))
+        Ok((records, ShareStateResponse::DeleteTopicShareState(gone.next().is_some())))
     }
 
     /// The offset of the oldest snapshot that counts.
@@ -191,7 +191,7 @@ impl ShareStateShard {
 }
 
 /// What a request leads to: records and its answer, or the error.
-type Outcome = Result<(Vec<ShareStateRecord>, ShareStateAnswer), ErrorCode>;
+type Outcome = Result<(Vec<ShareStateRecord>, ShareStateResponse), ErrorCode>;
 
 /// The record of a change: an update, and a snapshot of everything after `snapshot.update.records.per.snapshot`.
 fn next_record(
@@ -218,7 +218,7 @@ fn check_partition(context: &DecisionContext<'_>, key: &SharePartitionKey) -> Re
 
 impl Shard for ShareStateShard {
     type Request = ShareStateRequest;
-    type Answer = ShareStateAnswer;
+    type Answer = ShareStateResponse;
     type Record = ShareStateRecord;
     type Soft = ();
     type Timer = ShareStateTimer;
@@ -232,11 +232,11 @@ impl Shard for ShareStateShard {
             ShareStateRequest::DeleteShareState(request) => self.delete(request.key),
             ShareStateRequest::DeleteTopicShareState(request) => self.delete_topics(&request),
             ShareStateRequest::FirstNeededOffset(_) => {
-                Ok((Vec::new(), ShareStateAnswer::FirstNeededOffset(self.first_needed())))
+                Ok((Vec::new(), ShareStateResponse::FirstNeededOffset(self.first_needed())))
             }
         };
         match outcome {
-            Ok((records, answer)) => Decision { records, ..Decision::answer(id, answer) },
+            Ok((records, response)) => Decision { records, ..Decision::answer(id, response) },
             Err(code) => Decision::refuse(id, code),
         }
     }

@@ -6,7 +6,7 @@ use ottla_base::delivery::DeliveryBatch;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId};
 
 typed_requests! {
-    ShareStateRequest, ShareStateAnswer;
+    ShareStateRequest, ShareStateResponse;
     InitializeShareState -> ();
     ReadShareState -> StoredShareState;
     WriteShareState -> ();

@@ -48,8 +48,8 @@ impl Scripted for ShareStateShard {
         show_record(record)
     }
 
-    fn show_answer(_: RequestId, _: &str, answer: Result<ShareStateAnswer, ErrorCode>) -> String {
-        answer.map_or_else(|code| code.to_string(), |answer| show(&answer))
+    fn show_response(_: RequestId, _: &str, response: Result<ShareStateResponse, ErrorCode>) -> String {
+        response.map_or_else(|code| code.to_string(), |response| show(&response))
     }
 
     fn assert_same(&self, replayed: &ShareStateShard) {
@@ -137,19 +137,19 @@ fn show_record(record: &ShareStateRecord) -> String {
     }
 }
 
-fn show(answer: &ShareStateAnswer) -> String {
-    match answer {
-        ShareStateAnswer::ReadShareState(StoredShareState { state_epoch, start, batches }) => {
+fn show(response: &ShareStateResponse) -> String {
+    match response {
+        ShareStateResponse::ReadShareState(StoredShareState { state_epoch, start, batches }) => {
             format!("epoch={state_epoch} start={start}{}", show_batches(batches))
         }
-        ShareStateAnswer::SummarizeShareState(summary) => format!(
+        ShareStateResponse::SummarizeShareState(summary) => format!(
             "epoch={} leader={} start={} complete={}",
             summary.state_epoch, summary.leader_epoch, summary.start, summary.complete_count
         ),
-        ShareStateAnswer::DeleteTopicShareState(more) => format!("more: {more}"),
-        ShareStateAnswer::FirstNeededOffset(offset) => offset.to_string(),
-        ShareStateAnswer::InitializeShareState(())
-        | ShareStateAnswer::WriteShareState(())
-        | ShareStateAnswer::DeleteShareState(()) => "ok".to_owned(),
+        ShareStateResponse::DeleteTopicShareState(more) => format!("more: {more}"),
+        ShareStateResponse::FirstNeededOffset(offset) => offset.to_string(),
+        ShareStateResponse::InitializeShareState(())
+        | ShareStateResponse::WriteShareState(())
+        | ShareStateResponse::DeleteShareState(()) => "ok".to_owned(),
     }
 }

@@ -95,16 +95,16 @@ impl TransactionShard {
         if request.id.len() > STRING_BYTES_MAX {
             return Decision::refuse(id, ErrorCode::InvalidRequest);
         }
-        let answer = |value: TransactionValue, raised| {
-            let answer = TransactionAnswer::InitTransactionalId(Some(value.producer()));
+        let response = |value: TransactionValue, raised| {
+            let response = TransactionResponse::InitTransactionalId(Some(value.producer()));
             let soft = SoftTransactionChange::RaisedEpoch(request.id.clone(), raised);
             let records = vec![TransactionRecord::State(request.id.clone(), Some(value))];
-            Decision { records, next: Some(vec![soft]), ..Decision::answer(id, answer) }
+            Decision { records, next: Some(vec![soft]), ..Decision::answer(id, response) }
         };
-        let needs_id = || Decision::answer(id, TransactionAnswer::InitTransactionalId(None));
+        let needs_id = || Decision::answer(id, TransactionResponse::InitTransactionalId(None));
         let Some(entry @ IdEntry { value, .. }) = self.ids.get(&request.id) else {
             let Some(new) = request.new_producer_id else { return needs_id() };
-            return answer(TransactionValue::first(new, timeout_ms, now, version), None);
+            return response(TransactionValue::first(new, timeout_ms, now, version), None);
         };
         if value.state.is_prepared() {
             return Decision::refuse(id, ErrorCode::ConcurrentTransactions);
@@ -116,7 +116,7 @@ impl TransactionShard {
             // The producer comes again, and finds the transaction aborted.
             let mut aborted = self.end(&request.id, value.fenced(now, version), context);
             aborted.next.get_or_insert_default().push(raised_by_abort(&request.id, value, version));
-            return with_answer(aborted, id, Err(ErrorCode::ConcurrentTransactions));
+            return with_response(aborted, id, Err(ErrorCode::ConcurrentTransactions));
         }
         let held_epoch = request.held.map(|held| held.epoch);
         let is_behind = held_epoch.is_some_and(|epoch| entry.has_raised(epoch));
@@ -129,7 +129,7 @@ impl TransactionShard {
             _ if !is_current && is_behind => {
                 let again = value.initialized(value.producer(), timeout_ms, now, version);
                 let previous_producer_id = value.previous_producer_id;
-                return answer(TransactionValue { previous_producer_id, ..again }, held_epoch);
+                return response(TransactionValue { previous_producer_id, ..again }, held_epoch);
             }
             _ if !is_current => return Decision::refuse(id, ErrorCode::ProducerFenced),
             _ if !value.is_used_up() && !is_restored => {
@@ -138,7 +138,7 @@ impl TransactionShard {
             Some(new) => ProducerIdentity { id: new, epoch: 0 },
             None => return needs_id(),
         };
-        answer(value.initialized(next, timeout_ms, now, version), held_epoch)
+        response(value.initialized(next, timeout_ms, now, version), held_epoch)
     }
 
     fn add_partitions(&self, context: &DecisionContext<'_>, request: AddPartitions, id: RequestId) -> Decision<Self> {
@@ -149,10 +149,10 @@ impl TransactionShard {
             Err(code) => return Decision::refuse(id, code),
         };
         match entry.value.with_partitions(&request, now, version) {
-            Ok(None) => Decision::answer(id, TransactionAnswer::AddPartitions(())),
+            Ok(None) => Decision::answer(id, TransactionResponse::AddPartitions(())),
             Ok(Some(next)) => {
                 let records = vec![TransactionRecord::State(request.id, Some(next))];
-                Decision { records, ..Decision::answer(id, TransactionAnswer::AddPartitions(())) }
+                Decision { records, ..Decision::answer(id, TransactionResponse::AddPartitions(())) }
             }
             Err(ErrorCode::ConcurrentTransactions) if entry.may_wait(&request) => {
                 let timeout_ms = context.config.broker().add_partitions_to_txn_retry_backoff_max_ms;
@@ -188,13 +188,13 @@ impl TransactionShard {
             Ok(entry) => &entry.value,
             Err(code) => return Decision::refuse(id, code),
         };
-        let answer = |producer| Ok(TransactionAnswer::EndTransaction(producer));
+        let response = |producer| Ok(TransactionResponse::EndTransaction(producer));
         let raises_epoch = request.client_version >= EPOCH_PER_TRANSACTION;
         match value.ended_by(&request, context.now, context.image.features.transaction_version()) {
             Err(code) => Decision::refuse(id, code),
-            Ok(None) => with_answer(Decision::nothing(), id, answer(Some(value.producer()))),
+            Ok(None) => with_response(Decision::nothing(), id, response(Some(value.producer()))),
             Ok(Some(_)) if raises_epoch && value.is_used_up() && request.new_producer_id.is_none() => {
-                with_answer(Decision::nothing(), id, answer(None))
+                with_response(Decision::nothing(), id, response(None))
             }
             Ok(Some(prepared)) => {
                 let producer = prepared.producer_after();
@@ -203,7 +203,7 @@ impl TransactionShard {
                     let raised = SoftTransactionChange::RaisedEpoch(request.id, Some(value.producer_epoch));
                     decision.next.get_or_insert_default().push(raised);
                 }
-                with_answer(decision, id, answer(Some(producer)))
+                with_response(decision, id, response(Some(producer)))
             }
         }
     }
@@ -232,7 +232,7 @@ impl TransactionShard {
         let ids = prepared.iter().map(|transaction| transaction.id.clone()).collect();
         let soft = [SoftTransactionChange::Asking(None), SoftTransactionChange::HandedOut(ids)];
         decision.next.get_or_insert_default().extend(soft);
-        decision.answers.push((asking, Ok(TransactionAnswer::NextPrepared(prepared))));
+        decision.answers.push((asking, Ok(TransactionResponse::NextPrepared(prepared))));
     }
 
     fn next_prepared(&self, request: &NextPrepared, id: RequestId) -> Decision<TransactionShard> {
@@ -245,14 +245,14 @@ impl TransactionShard {
             false => wanted.map(|(id, entry)| PreparedTransaction::new(id, &entry.value)).collect(),
         };
         // An earlier request gets nothing more.
-        let replaced = self.asking.map(|earlier| (earlier, Ok(TransactionAnswer::NextPrepared(Vec::new()))));
+        let replaced = self.asking.map(|earlier| (earlier, Ok(TransactionResponse::NextPrepared(Vec::new()))));
         let mut decision = Decision { answers: replaced.into_iter().collect(), ..Decision::nothing() };
         if prepared.is_empty() {
             decision.next = Some(vec![SoftTransactionChange::Asking(Some(id))]);
         } else {
             let ids = prepared.iter().map(|transaction| transaction.id.clone()).collect();
             decision.next = Some(vec![SoftTransactionChange::Asking(None), SoftTransactionChange::HandedOut(ids)]);
-            decision.answers.push((id, Ok(TransactionAnswer::NextPrepared(prepared))));
+            decision.answers.push((id, Ok(TransactionResponse::NextPrepared(prepared))));
         }
         decision
     }
@@ -261,7 +261,7 @@ impl TransactionShard {
     fn complete(&self, context: &DecisionContext<'_>, request: &CompleteTransaction, id: RequestId) -> Decision<Self> {
         let now = context.now;
         let version = context.image.features.transaction_version();
-        let done = TransactionAnswer::CompleteTransaction(());
+        let done = TransactionResponse::CompleteTransaction(());
         let is_it = |entry: &&IdEntry| entry.value.state.is_prepared() && entry.value.producer() == request.producer;
         let Some(entry) = self.ids.get(&request.id).filter(is_it) else { return Decision::answer(id, done) };
         let mut decision = Decision::answer(id, done);
@@ -277,7 +277,7 @@ impl TransactionShard {
                     value = next;
                     decision.records.push(record(&value));
                 }
-                TransactionAnswer::AddPartitions(())
+                TransactionResponse::AddPartitions(())
             });
             decision.answers.push((*waiting, outcome));
         }
@@ -289,9 +289,9 @@ impl TransactionShard {
     /// Sends away the requests that have waited long enough.
     fn stop_waiting(&self, id: &TransactionalId) -> Decision<TransactionShard> {
         let waiting = self.ids.get(id).into_iter().flat_map(|entry| &entry.waiting);
-        let answers = waiting.map(|(waiting, _)| (*waiting, Err(ErrorCode::ConcurrentTransactions))).collect();
+        let responses = waiting.map(|(waiting, _)| (*waiting, Err(ErrorCode::ConcurrentTransactions))).collect();
         let next = Some(vec![SoftTransactionChange::NobodyWaits(id.clone())]);
-        Decision { answers, next, ..Decision::nothing() }
+        Decision { answers: responses, next, ..Decision::nothing() }
     }
 
     fn describe(&self, id: &TransactionalId) -> Option<TransactionDescription> {
@@ -354,18 +354,18 @@ fn raised_by_abort(id: &TransactionalId, open: &TransactionValue, version: i16) 
     SoftTransactionChange::RaisedEpoch(id.clone(), raised)
 }
 
-fn with_answer(
+fn with_response(
     mut decision: Decision<TransactionShard>,
     id: RequestId,
-    answer: Result<TransactionAnswer, ErrorCode>,
+    response: Result<TransactionResponse, ErrorCode>,
 ) -> Decision<TransactionShard> {
-    decision.answers.push((id, answer));
+    decision.answers.push((id, response));
     decision
 }
 
 impl Shard for TransactionShard {
     type Request = TransactionRequest;
-    type Answer = TransactionAnswer;
+    type Answer = TransactionResponse;
     type Record = TransactionRecord;
     type Soft = Vec<SoftTransactionChange>;
     type Timer = TransactionTimer;
@@ -383,22 +383,22 @@ impl Shard for TransactionShard {
             }
             TransactionRequest::AddPartitions(request) => self.add_partitions(context, request, id),
             TransactionRequest::VerifyPartitions(request) => {
-                let verified = self.verify_partitions(&request).map(TransactionAnswer::VerifyPartitions);
-                with_answer(Decision::nothing(), id, verified)
+                let verified = self.verify_partitions(&request).map(TransactionResponse::VerifyPartitions);
+                with_response(Decision::nothing(), id, verified)
             }
             TransactionRequest::EndTransaction(request) => self.end_by_producer(context, request, id),
             TransactionRequest::NextPrepared(request) => self.next_prepared(&request, id),
             TransactionRequest::CompleteTransaction(request) => self.complete(context, &request, id),
             TransactionRequest::DescribeTransaction(DescribeTransaction(transactional_id)) => {
-                Decision::answer(id, TransactionAnswer::DescribeTransaction(self.describe(&transactional_id)))
+                Decision::answer(id, TransactionResponse::DescribeTransaction(self.describe(&transactional_id)))
             }
             TransactionRequest::ListTransactions(request) => {
-                Decision::answer(id, TransactionAnswer::ListTransactions(self.list(context, &request)))
+                Decision::answer(id, TransactionResponse::ListTransactions(self.list(context, &request)))
             }
             TransactionRequest::CountTransactions(_) => {
                 let mut counts = TransactionCounts::default();
                 self.ids.values().for_each(|entry| counts[entry.value.state as usize] += 1);
-                Decision::answer(id, TransactionAnswer::CountTransactions(counts))
+                Decision::answer(id, TransactionResponse::CountTransactions(counts))
             }
         }
     }

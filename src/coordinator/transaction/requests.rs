@@ -8,7 +8,7 @@ use crate::requests::typed_requests;
 use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
 
 typed_requests! {
-    TransactionRequest, TransactionAnswer;
+    TransactionRequest, TransactionResponse;
     InitTransactionalId -> Option<ProducerIdentity>;
     AddPartitions -> ();
     VerifyPartitions -> Vec<bool>;

@@ -50,9 +50,9 @@ impl Scripted for TransactionShard {
         show_record(record)
     }
 
-    fn show_answer(id: RequestId, verb: &str, answer: Result<TransactionAnswer, ErrorCode>) -> String {
-        let answer = answer.map_or_else(|code| code.to_string(), |answer| show_answer(&answer));
-        format!("#{id} {verb}: {answer}")
+    fn show_response(id: RequestId, verb: &str, response: Result<TransactionResponse, ErrorCode>) -> String {
+        let response = response.map_or_else(|code| code.to_string(), |response| show_response(&response));
+        format!("#{id} {verb}: {response}")
     }
 
     fn assert_same(&self, replayed: &TransactionShard) {
@@ -161,15 +161,15 @@ fn show_record(record: &TransactionRecord) -> String {
     text + &show_topics(value.topics.as_deref().unwrap_or_default())
 }
 
-fn show_answer(answer: &TransactionAnswer) -> String {
+fn show_response(response: &TransactionResponse) -> String {
     let identity = |producer: &Option<ProducerIdentity>| producer.map_or("needs an id".to_owned(), show_producer);
-    match answer {
-        TransactionAnswer::InitTransactionalId(producer) | TransactionAnswer::EndTransaction(producer) => {
+    match response {
+        TransactionResponse::InitTransactionalId(producer) | TransactionResponse::EndTransaction(producer) => {
             identity(producer)
         }
-        TransactionAnswer::AddPartitions(()) | TransactionAnswer::CompleteTransaction(()) => "ok".to_owned(),
-        TransactionAnswer::VerifyPartitions(members) => format!("{members:?}"),
-        TransactionAnswer::NextPrepared(prepared) => {
+        TransactionResponse::AddPartitions(()) | TransactionResponse::CompleteTransaction(()) => "ok".to_owned(),
+        TransactionResponse::VerifyPartitions(members) => format!("{members:?}"),
+        TransactionResponse::NextPrepared(prepared) => {
             let show = |transaction: &PreparedTransaction| {
                 let PreparedTransaction { id, producer, committed, version, topics } = transaction;
                 let outcome = if *committed { "commit" } else { "abort" };
@@ -177,8 +177,8 @@ fn show_answer(answer: &TransactionAnswer) -> String {
             };
             prepared.iter().map(show).collect::<Vec<_>>().join("; ")
         }
-        TransactionAnswer::DescribeTransaction(None) => "unknown".to_owned(),
-        TransactionAnswer::DescribeTransaction(Some(known)) => {
+        TransactionResponse::DescribeTransaction(None) => "unknown".to_owned(),
+        TransactionResponse::DescribeTransaction(Some(known)) => {
             let state = known.state.name();
             let producer = show_producer(known.producer);
             format!(
@@ -188,8 +188,8 @@ fn show_answer(answer: &TransactionAnswer) -> String {
                 show_topics(&known.topics)
             )
         }
-        TransactionAnswer::CountTransactions(counts) => format!("{counts:?}"),
-        TransactionAnswer::ListTransactions(listed) => {
+        TransactionResponse::CountTransactions(counts) => format!("{counts:?}"),
+        TransactionResponse::ListTransactions(listed) => {
             let show =
                 |listed: &ListedTransaction| format!("{} {} {}", listed.id, listed.producer_id, listed.state.name());
             listed.iter().map(show).collect::<Vec<_>>().join("; ")

@@ -110,14 +110,14 @@ impl ControllerRequest for ElectLeaders {
     fn decide(self, round: &mut Round) -> Self::Answer {
         let all = self.partitions.is_none();
         let partitions = self.partitions.unwrap_or_else(|| every_partition(round));
-        let mut answers = Vec::with_capacity(if all { 0 } else { partitions.len() });
+        let mut responses = Vec::with_capacity(if all { 0 } else { partitions.len() });
         for (topic, index) in partitions {
             let outcome = elect(round, (&topic, index), self.election, !all);
             if !(all && outcome.as_ref().is_err_and(|why| why.code == ErrorCode::ElectionNotNeeded)) {
-                answers.push((topic, index, outcome));
+                responses.push((topic, index, outcome));
             }
         }
-        answers
+        responses
     }
 }
 

@@ -22,7 +22,7 @@ use ottla_image::record::MetadataRecord;
 
 /// What the controller answers to a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatReply {
     /// The broker has applied its own registration.
     pub caught_up: bool,
     pub fenced: bool,
@@ -46,7 +46,7 @@ pub struct BrokerHeartbeat {
 }
 
 impl ControllerRequest for BrokerHeartbeat {
-    type Answer = Result<HeartbeatAnswer, ApiError>;
+    type Answer = Result<HeartbeatReply, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let applied_by_all = self.sessions.applied_by_all(round.image());
@@ -78,7 +78,7 @@ pub fn decide_heartbeat(
     round: &mut Round,
     heartbeat: &Heartbeat,
     applied_by_all: Offset,
-) -> Result<HeartbeatAnswer, ApiError> {
+) -> Result<HeartbeatReply, ApiError> {
     let broker = round.broker(heartbeat.id, heartbeat.epoch)?;
     let next = next_state(round.image(), &broker, heartbeat, applied_by_all);
     match next {
@@ -87,7 +87,7 @@ pub fn decide_heartbeat(
         BrokerState::ControlledShutdown => begin_shutdown(round, &broker),
     }
     change_directories(round, &broker, heartbeat);
-    Ok(HeartbeatAnswer {
+    Ok(HeartbeatReply {
         caught_up: heartbeat.metadata_offset >= broker.epoch,
         fenced: matches!(next, BrokerState::Fenced | BrokerState::ShutdownNow),
         shut_down: next == BrokerState::ShutdownNow,

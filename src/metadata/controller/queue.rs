@@ -30,9 +30,9 @@ impl<R: ControllerRequest> Queued for QueuedChange<R> {
     }
 
     fn release(self: Box<Self>, outcome: Result<(), ApiError>) {
-        let QueuedChange { answer, reply, .. } = *self;
+        let QueuedChange { answer: response, reply, .. } = *self;
         // The sender may no longer wait.
-        let _ = reply.send(outcome.and_then(|()| answer.ok_or_else(not_controller)?));
+        let _ = reply.send(outcome.and_then(|()| response.ok_or_else(not_controller)?));
     }
 }
 
@@ -52,10 +52,10 @@ pub struct RequestQueue {
 impl RequestQueue {
     /// Waits for the round that decides the request to be applied.
     pub async fn request<R: ControllerRequest>(&self, request: R) -> Result<R::Answer, ApiError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let queued = Box::new(QueuedChange { request: Some(request), answer: None, reply });
         self.queue.send(queued).await.map_err(|_| not_controller())?;
-        answer.await.map_err(|_| not_controller())?
+        response.await.map_err(|_| not_controller())?
     }
 
     /// True if this controller is active: its claim has been applied, and it still leads as far as it knows.

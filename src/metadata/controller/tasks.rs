@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::controller::balancing::state::BalancerState;
 use crate::controller::elections::{BalanceLeaders, ELECTIONS_PER_PASS_MAX, ElectUncleanly};
-use crate::controller::heartbeats::{BrokerHeartbeat, FenceExpired, HeartbeatAnswer};
+use crate::controller::heartbeats::{BrokerHeartbeat, FenceExpired, HeartbeatReply};
 use crate::controller::queue::RequestQueue;
 use crate::controller::registrations::{RegisterBroker, Registration};
 use crate::controller::round::ControllerRequest;
@@ -55,19 +55,19 @@ impl ControllerTasks {
     }
 
     /// Answers a heartbeat; `connection` is the one that it came on, if not in this process.
-    pub async fn heartbeat(&self, heartbeat: Heartbeat, connection: Option<u64>) -> Result<HeartbeatAnswer, ApiError> {
+    pub async fn heartbeat(&self, heartbeat: Heartbeat, connection: Option<u64>) -> Result<HeartbeatReply, ApiError> {
         self.sessions.note_heartbeat(&self.published.image(), &heartbeat, connection, self.env().now());
         let Heartbeat { id, epoch, .. } = heartbeat;
-        let answer = self.requests.request(BrokerHeartbeat { heartbeat, sessions: self.sessions.clone() }).await;
-        if answer.as_ref().is_err_and(|refused| refused.code == ErrorCode::RequestTimedOut) {
+        let response = self.requests.request(BrokerHeartbeat { heartbeat, sessions: self.sessions.clone() }).await;
+        if response.as_ref().is_err_and(|refused| refused.code == ErrorCode::RequestTimedOut) {
             self.sessions.note_timeout();
         }
-        let answer = answer??;
-        if answer.shut_down {
+        let response = response??;
+        if response.shut_down {
             // It is fenced and ends now: its id is free for the next process, wherever that runs.
             self.sessions.end(id, epoch, self.env().now());
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Fences brokers whose sessions have expired, makes preferred replicas the leaders again, elects leaders uncleanly

@@ -232,12 +232,12 @@ impl RaftNode {
 
     async fn ask(&self, address: &Address) -> PeerLog {
         let peer = self.sender.peer(address.clone());
-        let mut answer = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
-        if matches!(answer, Err(CallFailed::UnknownRequest(_))) {
+        let mut response = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
+        if matches!(response, Err(CallFailed::UnknownRequest(_))) {
             // An older release tells no provenance, but what it has committed.
             answer = self.sender.try_call(&peer, None, &pull_at_once(), REQUEST_TIMEOUT).await;
         }
-        match answer {
+        match response {
             Ok(PeerResponse::Provenance { provenance, .. }) if provenance.is_founded => PeerLog::Founded,
             Ok(PeerResponse::Provenance { has_entries: true, .. }) => PeerLog::Uncommitted,
             Ok(PeerResponse::Provenance { .. }) => PeerLog::Empty,

@@ -26,7 +26,7 @@ use ottla_image::history::History;
 const STRANGERS_MAX: usize = 64;
 
 /// How long a node without a quorum still answers the others, which may have to end because of it.
-const LAST_ANSWERS: Duration = Duration::from_secs(2);
+const LAST_RESPONSES: Duration = Duration::from_secs(2);
 
 const REJOIN: &str = "run `ottla recover --rejoin` on this node. That command moves the node's metadata to a backup \
     and keeps its partition data";
@@ -138,7 +138,7 @@ impl HistoryGuard {
     }
 
     /// Compares another node's provenance with this one's; false if they must not work together.
-    pub async fn admits(&self, other: &Provenance, has_answered: bool) -> bool {
+    pub async fn admits(&self, other: &Provenance, has_responded: bool) -> bool {
         let provenance = self.provenance();
         let Some(own) = provenance.history.as_ref().filter(|_| provenance.conflicts_with(other)) else {
             self.lost_voters.lock().remove(&other.node);
@@ -153,7 +153,7 @@ impl HistoryGuard {
         let broker = image.brokers.by_id(BrokerId(other.node));
         let has_taken_part = has_voted || broker.is_some_and(|broker| broker.epoch + 1 < image.index.next_offset);
         let voters = members.keys().map(|voter| voter.node).collect();
-        let meeting = Meeting { own, other, has_answered, voters, has_taken_part };
+        let meeting = Meeting { own, other, has_responded, voters, has_taken_part };
         self.report(&meeting);
         if let Some(exclusion) = meeting.exclusion() {
             let why = explain(exclusion, other.node);
@@ -195,7 +195,7 @@ impl HistoryGuard {
             let lost = self.lost_voters.clone();
             let end_reason = self.end_reason.clone();
             self.env.spawn(async move {
-                env.sleep(LAST_ANSWERS).await;
+                env.sleep(LAST_RESPONSES).await;
                 // It may have been a copy that spoke in the name of a voter.
                 if lost.lock().len() * 2 >= voters {
                     end_reason.send_replace(Some(why));

@@ -274,19 +274,19 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
 }
 
 /// The bytes of a response, or of the reason why there is none.
-pub fn encode_response(answer: &Result<PeerResponse, String>) -> Bytes {
+pub fn encode_response(response: &Result<PeerResponse, String>) -> Bytes {
     let mut out = FieldWriter::new();
     out.u8(VERSION);
-    out.bool(answer.is_ok());
-    match answer {
+    out.bool(response.is_ok());
+    match response {
         Err(why) => out.str(why),
-        Ok(answer) => put_response(&mut out, answer),
+        Ok(response) => put_response(&mut out, response),
     }
     out.into_bytes().into()
 }
 
-fn put_response(out: &mut FieldWriter, answer: &PeerResponse) {
-    match answer {
+fn put_response(out: &mut FieldWriter, response: &PeerResponse) {
+    match response {
         PeerResponse::Append(append) => {
             out.u8(kind::APPEND);
             put_appended(out, append);
@@ -370,7 +370,7 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
     if !fields.bool()? {
         return Ok(Err(fields.str()?.to_owned()));
     }
-    let answer = match fields.u8()? {
+    let response = match fields.u8()? {
         kind::APPEND => PeerResponse::Append(match fields.u8()? {
             0 => AppendEntriesResponse::Success,
             1 => AppendEntriesResponse::PartialSuccess(fields.optional(format::log_id)?),
@@ -408,7 +408,7 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
         _ => return Err(MalformedMetadata("unknown response type")),
     };
     format::ended(&fields)?;
-    Ok(Ok(answer))
+    Ok(Ok(response))
 }
 
 fn put_pull(out: &mut FieldWriter, kind: u8, pull: &PullRequest) {
@@ -551,9 +551,9 @@ mod tests {
                 assert!(decode_request(&bytes.slice(..end)).is_err(), "{request:?} at {end}");
             }
         }
-        for answer in answers() {
-            let bytes = encode_response(&answer);
-            assert_eq!(decode_response(&bytes), Ok(answer));
+        for response in answers() {
+            let bytes = encode_response(&response);
+            assert_eq!(decode_response(&bytes), Ok(response));
         }
     }
 

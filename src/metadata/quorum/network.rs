@@ -90,8 +90,8 @@ impl Sender {
         request: &PeerRequest,
         timeout: Duration,
     ) -> Result<PeerResponse, String> {
-        let answer = self.try_call(peer, to, request, timeout).await;
-        answer.map_err(|(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
+        let response = self.try_call(peer, to, request, timeout).await;
+        response.map_err(|(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
     }
 
     /// As [`Sender::call`], for a caller that tells failures apart. A node of another history is a failure.
@@ -104,13 +104,13 @@ impl Sender {
     ) -> Result<PeerResponse, CallFailed> {
         let provenance = Some(self.guard.provenance()).filter(|_| !sabotage::on(sabotage::HistoryUnchecked));
         let envelope = Envelope { cluster_id: self.cluster_id(), from: self.me, to, provenance };
-        let answer = match self.exchange(peer, &envelope, request, timeout).await {
+        let response = match self.exchange(peer, &envelope, request, timeout).await {
             Err(CallFailed::UnknownRequest(_)) if !matches!(request, PeerRequest::Provenance) => {
                 self.exchange(peer, &Envelope { provenance: None, ..envelope }, request, timeout).await?
             }
-            answer => answer?,
+            response => response?,
         };
-        if let PeerResponse::Provenance { provenance, .. } = &answer
+        if let PeerResponse::Provenance { provenance, .. } = &response
             && !sabotage::on(sabotage::HistoryUnchecked)
             && !self.guard.admits(provenance, true).await
         {
@@ -120,7 +120,7 @@ impl Sender {
                 peer.address()
             )));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// True if this node knows that its cluster has been founded.
@@ -150,13 +150,13 @@ impl Sender {
     ) -> Result<PeerResponse, CallFailed> {
         let body = messages::encode_request(envelope, request);
         self.published.figures.note_request(body.len());
-        let answer = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| match failed {
+        let response = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| match failed {
             PeerFailed::NotSent(why) => CallFailed::Other(why),
             PeerFailed::Unanswered(why) => CallFailed::Unanswered(why),
         })?;
-        self.published.figures.note_response(answer.len());
-        match messages::decode_response(&answer) {
-            Ok(Ok(answer)) => Ok(answer),
+        self.published.figures.note_response(response.len());
+        match messages::decode_response(&response) {
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(why)) if why.contains(messages::UNKNOWN_REQUEST) => {
                 Err(CallFailed::UnknownRequest(format!("{}: {why}", peer.address())))
             }
@@ -198,9 +198,9 @@ impl MemberConnection {
             Some(peer) if *peer.address() == address => peer,
             _ => self.sender.peer(address),
         };
-        let answer = self.sender.call(&peer, Some(self.target), &request, timeout).await;
+        let response = self.sender.call(&peer, Some(self.target), &request, timeout).await;
         self.peer = Some(peer);
-        answer.map_err(unreachable)
+        response.map_err(unreachable)
     }
 
     /// Notes that the target has promised something.
@@ -208,11 +208,11 @@ impl MemberConnection {
         self.sender.roster.note_promise(self.target).await.map_err(Failed::from_string)
     }
 
-    async fn request_vote(&mut self, request: PeerRequest, option: RPCOption) -> Result<VoteAnswer, Failed> {
-        let PeerResponse::Vote(answer) = self.call(request, option.hard_ttl()).await? else {
+    async fn request_vote(&mut self, request: PeerRequest, option: RPCOption) -> Result<VoteReply, Failed> {
+        let PeerResponse::Vote(response) = self.call(request, option.hard_ttl()).await? else {
             return Err(self.mismatch());
         };
-        Ok(answer)
+        Ok(response)
     }
 
     fn mismatch(&self) -> Failed {
@@ -226,8 +226,8 @@ impl MemberConnection {
             let at = total_bytes - rest.len() as u64;
             let bytes = rest.split_to(rest.len().min(SNAPSHOT_PART_BYTES));
             let part = SnapshotPart { vote, meta: snapshot.meta.clone(), total_bytes, at, bytes };
-            let answer = self.call(PeerRequest::Snapshot(part), SNAPSHOT_TIMEOUT).await?;
-            let PeerResponse::Snapshot(theirs) = answer else { return Err(self.mismatch()) };
+            let response = self.call(PeerRequest::Snapshot(part), SNAPSHOT_TIMEOUT).await?;
+            let PeerResponse::Snapshot(theirs) = response else { return Err(self.mismatch()) };
             if rest.is_empty() || theirs > vote {
                 return Ok(theirs);
             }
@@ -235,7 +235,7 @@ impl MemberConnection {
     }
 }
 
-type VoteAnswer = VoteResponse<QuorumTypes>;
+type VoteReply = VoteResponse<QuorumTypes>;
 
 impl RaftNetworkV2<QuorumTypes> for MemberConnection {
     type SnapshotData = Bytes;
@@ -246,33 +246,33 @@ impl RaftNetworkV2<QuorumTypes> for MemberConnection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<QuorumTypes>, RPCError<QuorumTypes>> {
         let timeout = if request.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
-        let PeerResponse::Append(answer) = self.call(PeerRequest::Append(request), timeout).await? else {
+        let PeerResponse::Append(response) = self.call(PeerRequest::Append(request), timeout).await? else {
             return Err(self.mismatch().into());
         };
-        if matches!(answer, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
+        if matches!(response, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
             self.note_promise().await?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<QuorumTypes>,
         option: RPCOption,
-    ) -> Result<VoteAnswer, RPCError<QuorumTypes>> {
+    ) -> Result<VoteReply, RPCError<QuorumTypes>> {
         self.sender.check_candidate(&request).map_err(Failed::from_string)?;
-        let answer = self.request_vote(PeerRequest::Vote(request), option).await?;
-        if answer.vote_granted {
+        let response = self.request_vote(PeerRequest::Vote(request), option).await?;
+        if response.vote_granted {
             self.note_promise().await?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<QuorumTypes>,
         option: RPCOption,
-    ) -> Result<VoteAnswer, RPCError<QuorumTypes>> {
+    ) -> Result<VoteReply, RPCError<QuorumTypes>> {
         self.sender.check_candidate(&request).map_err(Failed::from_string)?;
         Ok(self.request_vote(PeerRequest::PreVote(request), option).await?)
     }

@@ -34,7 +34,7 @@ pub struct Meeting<'a> {
     pub own: &'a History,
     pub other: &'a Provenance,
     /// The other node has answered, at an address that this node has for its quorum. A request may come from any copy.
-    pub has_answered: bool,
+    pub has_responded: bool,
     /// The node ids of the voters; none if this node has not learnt them yet.
     pub voters: BTreeSet<i32>,
     /// The other node has voted, or registered as a broker, in this node's history.
@@ -56,7 +56,7 @@ impl Meeting<'_> {
         let own = self.own;
         let theirs = self.other.history.as_ref()?;
         if theirs.is_recovered_from(own) {
-            return self.has_answered.then_some(Exclusion::Superseded);
+            return self.has_responded.then_some(Exclusion::Superseded);
         }
         let was_absent = own.is_partial && own.recoveries.is_empty() && !self.has_taken_part;
         // The clocks of new machines may be wrong, and a bootstrap that reached every voter cannot have been a mistake.
@@ -68,9 +68,9 @@ impl Meeting<'_> {
     /// True if the other node is lost to this node's quorum. A voter from before a recovery is not: it stops itself.
     pub fn costs_a_voter(&self) -> bool {
         let related = |theirs: &History| self.own.is_recovered_from(theirs) || theirs.is_recovered_from(self.own);
-        let is_voter = if self.voters.is_empty() { self.has_answered } else { self.voters.contains(&self.other.node) };
+        let is_voter = if self.voters.is_empty() { self.has_responded } else { self.voters.contains(&self.other.node) };
         // `ottla recover` was run on two nodes, and each would wait for the other to rejoin.
-        let is_rival = self.has_answered && self.voters.len() == 1 && self.own.awaits_voters();
+        let is_rival = self.has_responded && self.voters.len() == 1 && self.own.awaits_voters();
         let is_rival = is_rival && self.other.history.as_ref().is_some_and(|theirs| theirs.id == self.own.id);
         (is_voter || is_rival) && !self.other.history.as_ref().is_some_and(related)
     }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     fn meeting<'a>(own: &'a History, other: &'a Provenance) -> Meeting<'a> {
-        Meeting { own, other, has_answered: true, voters: [1, 2, 3].into(), has_taken_part: false }
+        Meeting { own, other, has_responded: true, voters: [1, 2, 3].into(), has_taken_part: false }
     }
 
     #[test]
@@ -118,7 +118,7 @@ mod tests {
         let recovered = history(1, false, &[7]);
         let copy = voter(&recovered);
         assert_eq!(meeting(&old, &copy).exclusion(), Some(Exclusion::Superseded));
-        let called = Meeting { has_answered: false, ..meeting(&old, &copy) };
+        let called = Meeting { has_responded: false, ..meeting(&old, &copy) };
         assert_eq!((called.exclusion(), called.costs_a_voter()), (None, false));
         let returned = voter(&old);
         let seen = meeting(&recovered, &returned);
@@ -132,7 +132,7 @@ mod tests {
         let old = voter(&history(1, false, &[]));
         let only_voter = |other| Meeting { voters: [1].into(), ..meeting(&own, other) };
         assert!(only_voter(&rival).costs_a_voter());
-        assert!(!Meeting { has_answered: false, ..only_voter(&rival) }.costs_a_voter());
+        assert!(!Meeting { has_responded: false, ..only_voter(&rival) }.costs_a_voter());
         assert!(!only_voter(&old).costs_a_voter());
     }
 

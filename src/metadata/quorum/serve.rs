@@ -29,11 +29,11 @@ impl RaftNode {
     /// Answers a message of the private API.
     pub fn answer(&self, body: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
-            let answer = match messages::decode_request(&body) {
+            let response = match messages::decode_request(&body) {
                 Ok((envelope, request)) => self.serve(envelope, request).await,
                 Err(malformed) => Err(malformed.to_string()),
             };
-            messages::encode_response(&answer)
+            messages::encode_response(&response)
         })
     }
 
@@ -70,11 +70,11 @@ impl RaftNode {
             _ if !self.may_vote() => Err(format!("{} is not part of the quorum yet", self.sender.me)),
             PeerRequest::Append(request) => {
                 self.note_promise(from).await?;
-                let answer = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
-                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                let response = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     self.note_leader();
                 }
-                Ok(PeerResponse::Append(answer))
+                Ok(PeerResponse::Append(response))
             }
             PeerRequest::Vote(request) => {
                 self.sender.check_candidate(&request)?;

@@ -48,6 +48,6 @@ async fn next_change(quorum: &RaftNode, id: VoterId, address: &Address) -> Optio
     }
     // A voter from before the recovery does not get this far.
     let peer = quorum.sender.peer(address.clone());
-    let answer = quorum.sender.call(&peer, Some(id), &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
-    matches!(answer, Ok(PeerResponse::Provenance { .. })).then(|| VoterChange::Add(Member::default()))
+    let response = quorum.sender.call(&peer, Some(id), &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
+    matches!(response, Ok(PeerResponse::Provenance { .. })).then(|| VoterChange::Add(Member::default()))
 }

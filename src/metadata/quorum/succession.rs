@@ -60,7 +60,7 @@ impl RaftNode {
         let index = ImageIndex { controller_epoch: i32::MAX, next_offset: i64::MAX };
         let pull = PeerRequest::Pull(PullRequest { index, next_entry: self.published.next_entry(), wait_ms: 0 });
         match self.sender.call(&self.sender.peer(address), Some(leader), &pull, timeout).await {
-            Ok(PeerResponse::Pull(answer)) => answer.leader.is_none(),
+            Ok(PeerResponse::Pull(response)) => response.leader.is_none(),
             _ => false,
         }
     }

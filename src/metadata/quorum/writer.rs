@@ -73,8 +73,8 @@ impl StoreWriter {
     }
 
     async fn write_and_wait(&self, writes: Vec<StoreWrite>, snapshot: Option<u64>) -> io::Result<()> {
-        let (answer, outcome) = oneshot::channel();
-        let done: WriteCallback = Box::new(move |result| drop(answer.send(result)));
+        let (response, outcome) = oneshot::channel();
+        let done: WriteCallback = Box::new(move |result| drop(response.send(result)));
         self.submit(WriteJob { writes, sync: true, snapshot, done: Some(done) }).await?;
         outcome.await.map_err(|_| gone())?
     }

@@ -98,9 +98,9 @@ impl Runner {
         match verb {
             "create" => {
                 let topics = rest.split(" and ").map(|topic| self.new_topic(topic)).collect();
-                self.decide(CreateTopics { topics, seed: 0, validate, quota: quota(&words) }, |answers| {
+                self.decide(CreateTopics { topics, seed: 0, validate, quota: quota(&words) }, |responses| {
                     let short = |created: CreatedTopic| (created.partitions, created.replication_factor);
-                    said_all(answers.into_iter().map(|answer| answer.map(short)))
+                    said_all(responses.into_iter().map(|response| response.map(short)))
                 });
             }
             "delete" => {
@@ -132,17 +132,17 @@ impl Runner {
             }
             "features" => {
                 let updates = feature_updates(&words);
-                self.decide(UpdateFeatures { updates, validate }, |answer| said(&answer));
+                self.decide(UpdateFeatures { updates, validate }, |response| said(&response));
             }
             "join" => {
                 let registration = self.registration(&words);
                 let clean = false;
-                self.decide(JoinCluster { registration, clean }, |answer| said(&answer));
+                self.decide(JoinCluster { registration, clean }, |response| said(&response));
             }
             "unregister" => {
                 let id = BrokerId(words.0[0].parse().unwrap());
                 let returning = words.has("alive").then(|| self.registration(&words));
-                self.decide(UnregisterBroker { id, returning }, |answer| said(&answer));
+                self.decide(UnregisterBroker { id, returning }, |response| said(&response));
             }
             "elect" => {
                 let election = if words.has("unclean") { Election::Unclean } else { Election::Preferred };
@@ -170,7 +170,7 @@ impl Runner {
                 let cluster_id = words.value("cluster").map(str::to_owned);
                 let own = words.has("own");
                 let request = RegisterBroker { registration, cluster_id, own, sessions, now };
-                self.decide(request, |answer| said(&answer));
+                self.decide(request, |response| said(&response));
             }
             "token" => self.token(&words),
             "beat" => self.beat(&words),
@@ -218,8 +218,8 @@ impl Runner {
 
     fn decide<R: ControllerRequest>(&mut self, request: R, say: impl FnOnce(R::Answer) -> String) {
         let mut round = Round::new(self.image.clone(), Rules::plain());
-        let answer = request.decide(&mut round);
-        writeln!(self.transcript, "= {}", say(answer)).unwrap();
+        let response = request.decide(&mut round);
+        writeln!(self.transcript, "= {}", say(response)).unwrap();
         for record in round.records() {
             writeln!(self.transcript, "+ {}", described(record)).unwrap();
         }
@@ -329,12 +329,12 @@ fn feature_updates(words: &Words<'_>) -> Vec<FeatureUpdate> {
         .collect()
 }
 
-fn said_all<T: Debug>(answers: impl IntoIterator<Item = Result<T, ApiError>>) -> String {
-    answers.into_iter().map(|answer| said(&answer)).collect::<Vec<_>>().join("\n= ")
+fn said_all<T: Debug>(responses: impl IntoIterator<Item = Result<T, ApiError>>) -> String {
+    responses.into_iter().map(|response| said(&response)).collect::<Vec<_>>().join("\n= ")
 }
 
-fn said<T: Debug>(answer: &Result<T, ApiError>) -> String {
-    match answer {
+fn said<T: Debug>(response: &Result<T, ApiError>) -> String {
+    match response {
         Ok(value) => format!("ok {value:?}").replace("ok ()", "ok"),
         Err(ApiError { code: ErrorCode::None, .. }) => panic!("an error without a code"),
         Err(error) => error.to_string(),

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::answers::{AnswerRound, RequestedPartition};
 use super::item::{CopyItem, CopyShared};
+use super::responses::{RequestedPartition, ResponseRound};
 use crate::source::SourceView;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
@@ -212,21 +212,20 @@ impl SourceFetcher<'_> {
             |item: &'_ CopyItem| if by_id { (item.note.source_id, None) } else { (0, Some(item.topic().clone())) };
         let mut open: BTreeMap<_, _> =
             requested.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
-        let mut round = AnswerRound::new(self.shared, &self.client);
+        let mut round = ResponseRound::new(self.shared, &self.client);
         let mut bytes = 0;
         let mut passed_over = None;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for topic in response.responses {
             let key = if by_id { (KafkaUuid::from(topic.topic_id).0, None) } else { (0, Some((**topic.topic).into())) };
-            let with_asked =
-                |answer: PartitionData| Some((open.remove(&(key.clone(), answer.partition_index))?, answer));
-            answers.extend(topic.partitions.into_iter().filter_map(with_asked));
+            let with_asked = |reply: PartitionData| Some((open.remove(&(key.clone(), reply.partition_index))?, reply));
+            responses.extend(topic.partitions.into_iter().filter_map(with_asked));
         }
-        let served = answers.iter().filter(|(_, it)| it.error_code == 0 && it.diverging_epoch.epoch < 0);
+        let served = responses.iter().filter(|(_, it)| it.error_code == 0 && it.diverging_epoch.epoch < 0);
         round.verify(Vec::from_iter(served.map(|(requested, _)| *requested))).await;
-        for (requested, answer) in answers {
-            bytes += answer.records.as_ref().map_or(0, |records| records.len());
-            if round.take(requested, answer).await {
+        for (requested, reply) in responses {
+            bytes += reply.records.as_ref().map_or(0, |records| records.len());
+            if round.take(requested, reply).await {
                 self.turn = requested.place + 1;
             } else if passed_over.is_none() && requested.item.progress.lock().is_behind(requested.at.from) {
                 passed_over = Some(requested.place);

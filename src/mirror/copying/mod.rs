@@ -3,10 +3,10 @@
 //!
 //! Invariant: a partition is given to a fetcher only while the source has the same cluster id and topic id.
 
-mod answers;
 mod fetcher;
 mod item;
 pub mod progress;
+mod responses;
 mod truncation;
 
 use std::collections::BTreeMap;

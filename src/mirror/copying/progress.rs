@@ -119,7 +119,7 @@ impl PartitionCopy {
     }
 
     /// Notes an answer of the source, after which the log ends at `log_end`.
-    pub fn note_answer(&mut self, source_end: Offset, log_end: Offset, (now, now_ms): (Instant, WallMillis)) {
+    pub fn note_response(&mut self, source_end: Offset, log_end: Offset, (now, now_ms): (Instant, WallMillis)) {
         self.source_end = Some((source_end, now));
         self.heard_ms = now_ms;
         self.error = None;
@@ -169,9 +169,9 @@ mod tests {
         let now = Env::real().now();
         let mut progress = PartitionCopy::new(now, 0);
         assert_eq!(progress.hidden((5, &batches(&[5, 7]), 8), 60_000, 60_000), None);
-        progress.note_answer(8, 8, (now, 60_000));
+        progress.note_response(8, 8, (now, 60_000));
         assert_eq!(progress.hidden((8, &batches(&[8, 9]), 20), 60_000, 120_001), None, "nothing is missing here");
-        progress.note_answer(20, 10, (now, 120_001));
+        progress.note_response(20, 10, (now, 120_001));
         assert_eq!(progress.hidden((10, &batches(&[10, 12]), 30), 60_000, 120_002), Some(11));
         assert_eq!(progress.hidden((19, &batches(&[19, 25]), 30), 60_000, 120_002), None, "that was written since");
     }
@@ -180,7 +180,7 @@ mod tests {
     fn the_lag_is_unknown_while_the_source_is_silent() {
         let start = Env::real().now();
         let mut progress = PartitionCopy::new(start, 0);
-        progress.note_answer(10, 10, (start, 0));
+        progress.note_response(10, 10, (start, 0));
         let told = |seconds| progress.told(7, start + Duration::from_secs(seconds));
         assert_eq!((told(1).lag, told(6).lag, told(6).behind_ms), (Some(3), None, 6000));
     }

@@ -256,7 +256,7 @@ async fn reversed_topics(link: &MirrorLink, image: &ClusterImage) -> Option<BTre
     let requested = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
     let Takeover { topics, following, .. } = match link.source.ask(Destination::Any, &requested).await {
         Err(why) if why.lacks_facts() || !is_retriable(why.code()) => Takeover::default(),
-        answer => answer.ok()?,
+        response => response.ok()?,
     };
     let taken = topics.iter().filter_map(|topic| Some((topic.source_id, topic.stops.first()?.1)));
     Some(taken.chain(following.into_iter().map(|id| (id, LeaderEpoch::MAX))).collect())

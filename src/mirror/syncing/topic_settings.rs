@@ -103,7 +103,7 @@ pub async fn wanted<'a>(
         Ok::<_, ClientError>((link.source.describe_many_configs(&resources).await?, encrypted_topics(link).await?))
     };
     let (described, encrypted) = match ask.await {
-        Ok(answers) => answers,
+        Ok(responses) => responses,
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => {
             notices.leave_out(
                 None,
@@ -161,10 +161,10 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
     // One broker is asked first, so that a Kafka cluster is not connected to as a whole.
     match link.source.ask(Destination::Any, &KeysRequest {}).await {
         Err(error) if error.lacks_facts() || !is_retriable(error.code()) => return Ok(BTreeSet::new()),
-        answer => answer?,
+        response => response?,
     };
-    let answers = link.source.keys().await?.answers;
-    Ok(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
+    let responses = link.source.keys().await?.answers;
+    Ok(responses.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
 }
 
 /// True for a setting that is kept if the source lacks it.

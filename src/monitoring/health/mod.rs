@@ -306,8 +306,8 @@ impl Health {
         let mut silent = Vec::new();
         let mut found = Vec::new();
         if !best.as_ref().is_some_and(QuorumView::is_complete) {
-            for answer in self.inquiry.ask_all(silence).await {
-                match answer {
+            for response in self.inquiry.ask_all(silence).await {
+                match response {
                     Ok(state) => best = best.or_else(|| view(state?)),
                     Err(Unreached::Silent(why)) => silent.push(why),
                     Err(Unreached::Refused(details)) => {

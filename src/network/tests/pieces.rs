@@ -56,8 +56,8 @@ async fn the_last_byte_of_a_request_wakes_the_broker_wherever_it_was_cut() {
         for size_max in [100, 20_000, 50_000, 400_000].repeat(25) {
             let request = " ".repeat(rng.random_range(20..size_max));
             // Sooner than the idle timeout, which would wake a connection that has stalled.
-            let answer = world.env.timeout(Duration::from_secs(60), client.ask(&request)).await;
-            assert_eq!(answer.flatten().as_deref(), Some(&request[..20]), "{} bytes", request.len());
+            let response = world.env.timeout(Duration::from_secs(60), client.ask(&request)).await;
+            assert_eq!(response.flatten().as_deref(), Some(&request[..20]), "{} bytes", request.len());
         }
     }
 }

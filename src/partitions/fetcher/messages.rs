@@ -41,15 +41,15 @@ pub(super) fn list_offsets_version(timestamp: i64) -> i16 {
 }
 
 /// A leader's answer for one partition.
-pub(super) enum LeaderAnswer {
+pub(super) enum LeaderResponse {
     Records(FetchedRecords),
     Diverging(Divergence),
     Refused(ErrorCode),
 }
 
-impl LeaderAnswer {
+impl LeaderResponse {
     pub(super) fn has_records(&self) -> bool {
-        matches!(self, LeaderAnswer::Records(sent) if !sent.batches.is_empty())
+        matches!(self, LeaderResponse::Records(sent) if !sent.batches.is_empty())
     }
 }
 
@@ -133,30 +133,30 @@ fn forgotten(ids: &[TopicIdPartition]) -> Vec<ForgottenTopic> {
 }
 
 /// Splits a response into partitions. Those that it leaves out have no news. The error is that of the session.
-pub(super) fn fetched(answer: FetchResponse) -> Result<Vec<(TopicIdPartition, LeaderAnswer)>, ErrorCode> {
-    let code = ErrorCode::from_code(answer.error_code);
+pub(super) fn fetched(response: FetchResponse) -> Result<Vec<(TopicIdPartition, LeaderResponse)>, ErrorCode> {
+    let code = ErrorCode::from_code(response.error_code);
     if code.is_error() {
         return Err(code);
     }
     let mut parts = Vec::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         let id = |partition| TopicIdPartition { topic: topic.topic_id.into(), partition };
         parts.extend(topic.partitions.into_iter().map(|data| (id(data.partition_index), fetched_partition(data))));
     }
     Ok(parts)
 }
 
-fn fetched_partition(data: PartitionData) -> LeaderAnswer {
+fn fetched_partition(data: PartitionData) -> LeaderResponse {
     let code = ErrorCode::from_code(data.error_code);
     let epoch = data.diverging_epoch.epoch;
     let end_offset = data.diverging_epoch.end_offset;
     if code.is_error() {
-        LeaderAnswer::Refused(code)
+        LeaderResponse::Refused(code)
     } else if epoch >= 0 && end_offset >= 0 {
-        LeaderAnswer::Diverging(Divergence { epoch, end_offset })
+        LeaderResponse::Diverging(Divergence { epoch, end_offset })
     } else {
         let batches = data.records.unwrap_or_default();
-        LeaderAnswer::Records(FetchedRecords {
+        LeaderResponse::Records(FetchedRecords {
             batches,
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
@@ -181,8 +181,8 @@ pub(super) fn list_offsets(
 }
 
 /// The offset in the response to [`list_offsets`], and the field with the producers before it.
-pub(super) fn offset(answer: ListOffsetsResponse) -> Result<(Offset, Bytes), ErrorCode> {
-    let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+pub(super) fn offset(response: ListOffsetsResponse) -> Result<(Offset, Bytes), ErrorCode> {
+    let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
     let code = ErrorCode::from_code(partition.error_code);
     match code.is_error() || partition.offset < 0 {

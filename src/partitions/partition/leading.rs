@@ -298,16 +298,16 @@ impl Partition {
     }
 
     /// Applies the controller's answer to a proposal. True if the proposal must be sent again.
-    pub fn isr_answered(&self, proposal: &IsrProposal, answer: &Altered) -> bool {
+    pub fn isr_answered(&self, proposal: &IsrProposal, response: &Altered) -> bool {
         let mut core = self.core.lock();
         let Some(replicas) = &mut core.replicas else { return false };
         let members = replicas.isr().len();
-        let settled = replicas.answered(proposal, answer);
+        let settled = replicas.answered(proposal, response);
         let figures = &self.replication.figures;
-        match (settled, answer) {
-            (ProposalOutcome::Adopted, Ok(answer)) => {
-                core.partition_epoch = core.partition_epoch.max(answer.partition_epoch);
-                let count = match answer.isr.len().cmp(&members) {
+        match (settled, response) {
+            (ProposalOutcome::Adopted, Ok(response)) => {
+                core.partition_epoch = core.partition_epoch.max(response.partition_epoch);
+                let count = match response.isr.len().cmp(&members) {
                     std::cmp::Ordering::Less => Some(&figures.isr_shrinks),
                     std::cmp::Ordering::Greater => Some(&figures.isr_expands),
                     std::cmp::Ordering::Equal => None,
@@ -316,7 +316,7 @@ impl Partition {
                     count.fetch_add(1, Ordering::Relaxed);
                 }
                 tracing::info!(
-                    partition = %self.name(), isr = ?answer.isr, epoch = answer.partition_epoch,
+                    partition = %self.name(), isr = ?response.isr, epoch = response.partition_epoch,
                     "ISR changed"
                 );
                 core.wake_end_fetches();

@@ -342,15 +342,15 @@ async fn from_memory_a_record_is_committed_before_any_disk_has_it() {
     let leader = cluster.partition(1);
     let follower = cluster.partition(2);
     leader.append(batch(2), Origin::Client, Acks::All).unwrap();
-    let answer = |acks| leader.acknowledged((1, 2), acks, Duration::from_secs(60)).now_or_never();
-    assert_eq!((answer(Acks::Leader), answer(Acks::All)), (Some(Ok(())), None));
+    let response = |acks| leader.acknowledged((1, 2), acks, Duration::from_secs(60)).now_or_never();
+    assert_eq!((response(Acks::Leader), response(Acks::All)), (Some(Ok(())), None));
     let at = follower.fetch_position().unwrap();
     let sent = FetchedRecords { batches: cluster.bytes(1).now_or_never().unwrap(), high_watermark: 0, log_start: 0 };
     let _unsynced = follower.queue_from_leader(&at, sent).unwrap();
     let at = follower.fetch_position().unwrap();
     let report = FollowerFetch { id: BrokerId(2), broker_epoch: 20, offset: at.durable_end, log_end: 2, log_start: 0 };
     leader.admit_follower(&read_request(2, Isolation::LogEnd), &report, true).unwrap();
-    assert_eq!((answer(Acks::All), leader.durable_end(), follower.durable_end()), (Some(Ok(())), 0, 0));
+    assert_eq!((response(Acks::All), leader.durable_end(), follower.durable_end()), (Some(Ok(())), 0, 0));
     assert_eq!(follower.truncate_to(&at, 0).await, Err(FollowerError::Outdated), "a truncation needs the disk");
 }
 

@@ -75,18 +75,18 @@ impl LeaderState {
         self.replicas.propose_leaving(self.end, &rules).into_iter().map(|id| id.0).collect()
     }
 
-    fn answer(&mut self, answer: Result<&[i32], ErrorCode>) -> ProposalOutcome {
+    fn answer(&mut self, response: Result<&[i32], ErrorCode>) -> ProposalOutcome {
         let proposal = self.replicas.proposal().unwrap().clone();
         let partition_epoch = proposal.partition_epoch + 1;
         let leader = Some(BrokerId(1));
-        let answer = answer.map(|isr| AlteredPartition {
+        let response = response.map(|isr| AlteredPartition {
             leader,
             leader_epoch: 7,
             isr: ids(isr),
             recovering: false,
             partition_epoch,
         });
-        let outcome = self.replicas.answered(&proposal, &answer);
+        let outcome = self.replicas.answered(&proposal, &response);
         self.update_high_watermark();
         outcome
     }
@@ -288,14 +288,14 @@ fn an_uncleanly_elected_leader_reports_once_that_it_has_recovered() {
     assert_eq!(leader.replicas.answered(&proposal, &Err(ErrorCode::IneligibleReplica)), ProposalOutcome::Dropped);
     assert!(leader.replicas.propose_recovered(&rules));
     let proposal = leader.replicas.proposal().unwrap().clone();
-    let answer = AlteredPartition {
+    let response = AlteredPartition {
         leader: Some(BrokerId(1)),
         leader_epoch: 7,
         isr: ids(&[1]),
         recovering: false,
         partition_epoch: 1,
     };
-    assert_eq!(leader.replicas.answered(&proposal, &Ok(answer)), ProposalOutcome::Adopted);
+    assert_eq!(leader.replicas.answered(&proposal, &Ok(response)), ProposalOutcome::Adopted);
     assert!(!leader.replicas.propose_recovered(&rules));
 }
 

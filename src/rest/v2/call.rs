@@ -15,26 +15,26 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 const PARSED_BYTES_MAX: usize = 24 << 20;
 const JSON: &str = "application/json";
 
-pub(super) type V2Answer = Result<WebResponse, WebError>;
+pub(super) type V2Response = Result<WebResponse, WebError>;
 
 pub(super) struct V2Call {
     pub proxy: Arc<RestProxy>,
     pub request: ServedRequest,
     /// Of the route: topic and partition, or group and instance.
     pub parameters: Vec<String>,
-    answer_type: &'static str,
+    response_type: &'static str,
 }
 
 impl V2Call {
     /// Refuses a request whose answer the client would not take, before anything is done for it.
     pub fn new(proxy: Arc<RestProxy>, request: ServedRequest, parameters: Vec<String>) -> Result<V2Call, WebError> {
-        let answer_type = request.accepted(&media_types())?;
-        Ok(V2Call { proxy, request, parameters, answer_type })
+        let response_type = request.accepted(&media_types())?;
+        Ok(V2Call { proxy, request, parameters, response_type })
     }
 
     /// Status 200 with a value that holds no records.
-    pub fn json(&self, value: &impl Serialize) -> V2Answer {
-        Ok(WebResponse::json(self.answer_type, value))
+    pub fn json(&self, value: &impl Serialize) -> V2Response {
+        Ok(WebResponse::json(self.response_type, value))
     }
 
     /// A body without records; null if there is none.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::call::{V2Answer, V2Call};
+use super::call::{V2Call, V2Response};
 use super::fields::{self, BodyFields};
 use crate::format::EmbeddedFormat;
 use crate::instances::{InstanceKey, InstanceTurn, ReadHabits, RestInstance};
@@ -35,7 +35,7 @@ const SETTINGS: &[&str] = &[
     TIMEOUT[1],
 ];
 
-pub(super) async fn create(mut call: V2Call) -> V2Answer {
+pub(super) async fn create(mut call: V2Call) -> V2Response {
     if call.parameters[0].len() > NAME_BYTES_MAX {
         return Err(WebError::new(422, format!("The group name must not exceed {NAME_BYTES_MAX} bytes")));
     }
@@ -69,12 +69,12 @@ pub(super) async fn create(mut call: V2Call) -> V2Answer {
 }
 
 /// It needs no right, so that an instance which has lost its rights can be ended.
-pub(super) async fn delete(call: V2Call) -> V2Answer {
+pub(super) async fn delete(call: V2Call) -> V2Response {
     call.proxy.instances.remove(&key_of(&call)).await?;
     Ok(WebResponse::empty(204))
 }
 
-pub(super) async fn subscribe(mut call: V2Call) -> V2Answer {
+pub(super) async fn subscribe(mut call: V2Call) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
     // A short pattern can take long to compile.
@@ -93,17 +93,17 @@ pub(super) async fn subscribe(mut call: V2Call) -> V2Answer {
     Ok(WebResponse::empty(204))
 }
 
-pub(super) async fn subscription(call: V2Call) -> V2Answer {
+pub(super) async fn subscription(call: V2Call) -> V2Response {
     let topics = turn_of(&call).await?.consumer.topics();
     call.json(&json!({ "topics": topics }))
 }
 
-pub(super) async fn unsubscribe(call: V2Call) -> V2Answer {
+pub(super) async fn unsubscribe(call: V2Call) -> V2Response {
     turn_of(&call).await?.consumer.unsubscribe().await;
     Ok(WebResponse::empty(204))
 }
 
-pub(super) async fn assign(mut call: V2Call) -> V2Answer {
+pub(super) async fn assign(mut call: V2Call) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
     let partitions = fields::partitions(&body)?;
@@ -118,7 +118,7 @@ pub(super) async fn assign(mut call: V2Call) -> V2Answer {
     Ok(WebResponse::empty(204))
 }
 
-pub(super) async fn assignment(call: V2Call) -> V2Answer {
+pub(super) async fn assignment(call: V2Call) -> V2Response {
     let names = turn_of(&call).await?.consumer.assignment();
     let partitions = names.iter().map(|name| json!({ "topic": name.topic, "partition": name.partition }));
     call.json(&json!({ "partitions": partitions.collect::<Vec<_>>() }))

@@ -6,7 +6,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use serde::Serialize;
 use serde_json::json;
 
-use super::call::{V2Answer, V2Call};
+use super::call::{V2Call, V2Response};
 use crate::errors::{kafka_error, partition_not_found};
 use ottla_base::ids::check_topic_name;
 use ottla_client::{PartitionName, Visible};
@@ -27,16 +27,16 @@ struct V2Replica {
     in_sync: bool,
 }
 
-pub(super) async fn root(call: V2Call) -> V2Answer {
+pub(super) async fn root(call: V2Call) -> V2Response {
     call.json(&json!({}))
 }
 
-pub(super) async fn brokers(call: V2Call) -> V2Answer {
+pub(super) async fn brokers(call: V2Call) -> V2Response {
     let found = call.request.caller.client().metadata(Some(&[])).await.map_err(kafka_error)?;
     call.json(&json!({ "brokers": found.brokers.iter().map(|broker| broker.node_id.0).collect::<Vec<_>>() }))
 }
 
-pub(super) async fn topics(call: V2Call) -> V2Answer {
+pub(super) async fn topics(call: V2Call) -> V2Response {
     let _memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
     let found = call.request.caller.client().metadata(None).await.map_err(kafka_error)?;
     let shown = found.topics.iter().filter(|topic| !topic.is_internal);
@@ -45,7 +45,7 @@ pub(super) async fn topics(call: V2Call) -> V2Answer {
     call.json(&names)
 }
 
-pub(super) async fn topic(call: V2Call) -> V2Answer {
+pub(super) async fn topic(call: V2Call) -> V2Response {
     let partitions = partitions_of(&call).await?;
     let name = &call.parameters[0];
     let settings =
@@ -54,17 +54,17 @@ pub(super) async fn topic(call: V2Call) -> V2Answer {
     call.json(&json!({ "name": name, "configs": configs, "partitions": partitions }))
 }
 
-pub(super) async fn partitions(call: V2Call) -> V2Answer {
+pub(super) async fn partitions(call: V2Call) -> V2Response {
     let partitions = partitions_of(&call).await?;
     call.json(&partitions)
 }
 
-pub(super) async fn partition(call: V2Call) -> V2Answer {
+pub(super) async fn partition(call: V2Call) -> V2Response {
     let partition = partition_in_path(&call).await?;
     call.json(&partition)
 }
 
-pub(super) async fn offsets(call: V2Call) -> V2Answer {
+pub(super) async fn offsets(call: V2Call) -> V2Response {
     let name = PartitionName::new(&call.parameters[0], partition_in_path(&call).await?.partition);
     let client = call.request.caller.client();
     let mut ends = BTreeMap::new();

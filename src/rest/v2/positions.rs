@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::call::{V2Answer, V2Call};
+use super::call::{V2Call, V2Response};
 use super::consumers::{illegal_state, instance_of};
 use super::fields::{self, BodyFields};
 use crate::errors::kafka_error;
@@ -19,7 +19,7 @@ use ottla_web::{WebError, WebResponse};
 const OFFSET_FIELDS: &[&str] = &["topic", "partition", "offset", "metadata"];
 
 /// The body names the last offsets that were dealt with, so the next ones are committed.
-pub(super) async fn commit(mut call: V2Call) -> V2Answer {
+pub(super) async fn commit(mut call: V2Call) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
     let position = |entry: &BodyFields<'_>| {
@@ -36,7 +36,7 @@ pub(super) async fn commit(mut call: V2Call) -> V2Answer {
     call.json(&json!([]))
 }
 
-pub(super) async fn committed(mut call: V2Call) -> V2Answer {
+pub(super) async fn committed(mut call: V2Call) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
     if body == Json::Null {
@@ -54,7 +54,7 @@ pub(super) async fn committed(mut call: V2Call) -> V2Answer {
     call.json(&json!({ "offsets": offsets.collect::<Vec<_>>() }))
 }
 
-pub(super) async fn seek(mut call: V2Call) -> V2Answer {
+pub(super) async fn seek(mut call: V2Call) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
     let fields = BodyFields::of(&body, &["offsets", "timestamps"])?;
@@ -73,11 +73,11 @@ pub(super) async fn seek(mut call: V2Call) -> V2Answer {
     move_to(instance.turn(&call.proxy.env).await?, targets).await
 }
 
-pub(super) async fn seek_to_beginning(call: V2Call) -> V2Answer {
+pub(super) async fn seek_to_beginning(call: V2Call) -> V2Response {
     seek_all(call, SeekTarget::Beginning).await
 }
 
-pub(super) async fn seek_to_end(call: V2Call) -> V2Answer {
+pub(super) async fn seek_to_end(call: V2Call) -> V2Response {
     seek_all(call, SeekTarget::End).await
 }
 
@@ -105,7 +105,7 @@ pub(super) fn instance_error(error: ClientError) -> WebError {
 }
 
 /// An empty list stands for all assigned partitions.
-async fn seek_all(mut call: V2Call, target: SeekTarget) -> V2Answer {
+async fn seek_all(mut call: V2Call, target: SeekTarget) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
     let names = fields::partitions(&body)?;
@@ -114,7 +114,7 @@ async fn seek_all(mut call: V2Call, target: SeekTarget) -> V2Answer {
     move_to(turn, names.into_iter().map(|name| (name, target)).collect()).await
 }
 
-async fn move_to(mut turn: InstanceTurn, targets: BTreeMap<PartitionName, SeekTarget>) -> V2Answer {
+async fn move_to(mut turn: InstanceTurn, targets: BTreeMap<PartitionName, SeekTarget>) -> V2Response {
     let assigned = turn.consumer.assignment();
     if let Some(name) = targets.keys().find(|name| assigned.binary_search(name).is_err()) {
         return Err(illegal_state(&format!("No current assignment for partition {name}")));

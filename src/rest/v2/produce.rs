@@ -9,7 +9,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::call::{self, V2Answer, V2Call};
+use super::call::{self, V2Call, V2Response};
 use super::fields::BodyFields;
 use crate::format::EmbeddedFormat;
 use crate::producing::{ProxyRecord, StoredRecord};
@@ -49,7 +49,7 @@ struct V2Offset {
 /// The schemas of the keys and of the values.
 type SchemaPair = [Option<FoundSchema>; 2];
 
-pub(super) async fn produce(mut call: V2Call) -> V2Answer {
+pub(super) async fn produce(mut call: V2Call) -> V2Response {
     let format = format_of(call.request.content_type())?;
     let partition = call.partition()?;
     let proxy = &call.proxy;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::call::{V2Answer, V2Call};
+use super::call::{V2Call, V2Response};
 use super::consumers::{illegal_state, instance_of};
 use super::positions::instance_error;
 use super::rendering::{self, RecordSchemas, RenderedRecords};
@@ -53,7 +53,7 @@ struct RecordsBody {
     of_large: Option<FairPermit>,
 }
 
-pub(super) async fn read(call: V2Call) -> V2Answer {
+pub(super) async fn read(call: V2Call) -> V2Response {
     if call.request.method == Method::HEAD {
         return Err(WebError::new(
             405,

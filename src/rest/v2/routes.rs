@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::call::{V2Answer, V2Call};
+use super::call::{V2Call, V2Response};
 use super::{consumers, metadata, positions, produce, reads};
 use crate::proxy::RestProxy;
 use ottla_base::env::BoxFuture;
 use ottla_web::{ServedRequest, WebRoute, route};
 
-type V2Handler = fn(V2Call) -> BoxFuture<'static, V2Answer>;
+type V2Handler = fn(V2Call) -> BoxFuture<'static, V2Response>;
 
 macro_rules! routes {
     ($($method:ident $path:literal $handler:path,)*) => {
@@ -42,7 +42,7 @@ const ROUTES: &[WebRoute<V2Handler>] = routes! {
     POST   "/consumers/{group}/instances/{instance}/positions/end"        positions::seek_to_end,
 };
 
-pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> V2Answer {
+pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> V2Response {
     let (row, parameters) = route(ROUTES, &request)?;
     (row.handler)(V2Call::new(proxy, request, parameters)?).await
 }

@@ -41,13 +41,13 @@ pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
     call.topic(false).await?.partition(index).ok_or_else(|| partition_not_found(topic, index))?;
     let link = call.cluster.partition(topic, index);
     let link = ResourceLink { url: link.below("offset"), crn: format!("{}/offset_type={BOTH_ENDS}", link.crn) };
-    let mut answer = of_partition(&call, "KafkaPartitionWithOffsets", &link, topic, index);
+    let mut response = of_partition(&call, "KafkaPartitionWithOffsets", &link, topic, index);
     for (name, end) in [("earliest_offset", LOG_START), ("latest_offset", LOG_END)] {
         let requested = BTreeMap::from([(PartitionName::new(topic, index), end)]);
         let found = call.client.offsets_at(&requested, Visible::Everything).await.into_values().next();
-        answer = answer.with(name, found.ok_or_else(unknown_topic)?.map_err(refused)?);
+        response = response.with(name, found.ok_or_else(unknown_topic)?.map_err(refused)?);
     }
-    Ok(answer.answer())
+    Ok(response.answer())
 }
 
 pub(super) async fn list_replicas(call: ClusterCall) -> CallOutcome {

@@ -104,28 +104,28 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
     if awaits_consent {
         feed.read().await;
     }
-    let (held, has_ended) = if has_length { hold_answers(&target, &mut feed).await } else { (Vec::new(), false) };
+    let (held, has_ended) = if has_length { hold_responses(&target, &mut feed).await } else { (Vec::new(), false) };
     let open = if has_ended {
         feed.linger();
         None
     } else {
         Some((target, feed))
     };
-    let answers = stream::unfold(open, |open| async move {
+    let responses = stream::unfold(open, |open| async move {
         let (target, mut feed) = open?;
-        let (answers, has_ended) = answer_window(&target, &mut feed).await;
+        let (responses, has_ended) = response_window(&target, &mut feed).await;
         if has_ended {
             feed.linger();
-            return Some((answers, None));
+            return Some((responses, None));
         }
-        Some((answers, Some((target, feed))))
+        Some((responses, Some((target, feed))))
     });
-    Ok(WebResponse::stream(JSON, stream::iter(held).map(|(answers, _permit)| answers).chain(answers)))
+    Ok(WebResponse::stream(JSON, stream::iter(held).map(|(responses, _permit)| responses).chain(responses)))
 }
 
 /// Stores records without beginning the response, while they keep arriving and memory is ample. A proxy such as nginx
 /// stops sending a body when its response begins. Returns the answers, and whether these are the last.
-async fn hold_answers(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
+async fn hold_responses(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
     let env = &target.proxy.env;
     let mut held = Vec::new();
     let mut bytes = 0;
@@ -134,11 +134,11 @@ async fn hold_answers(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(By
         if env.timeout(SENDER_PAUSE_MAX, feed.await_record()).await.is_none() {
             break;
         }
-        let (answers, has_ended) = answer_window(target, feed).await;
+        let (responses, has_ended) = response_window(target, feed).await;
         let mut permit = pool.empty_permit(target.caller.owner());
-        permit.force(answers.len());
-        bytes += answers.len();
-        held.push((answers, permit));
+        permit.force(responses.len());
+        bytes += responses.len();
+        held.push((responses, permit));
         if has_ended {
             return (held, true);
         }
@@ -254,7 +254,7 @@ fn target(call: &mut ClusterCall) -> Result<ProduceTarget, WebError> {
 }
 
 /// Waits for a record, and stores all that have come. Returns their answers, and whether these are the last.
-async fn answer_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes, bool) {
+async fn response_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes, bool) {
     feed.await_record().await;
     feed.fill().now_or_never();
     let window = std::mem::take(&mut feed.window);
@@ -275,15 +275,15 @@ async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, boo
         Err(error) => (Vec::new(), Some(Err(error.clone()))),
     };
     let has_ended = end.is_some();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for outcome in target.store(inputs, bytes).await.into_iter().chain(end.and_then(Result::err).map(Err)) {
         match outcome {
-            Ok(receipt) => write_json(&mut answers, &StreamSuccess { error_code: 200, receipt }),
-            Err(error) => write_json(&mut answers, &error),
+            Ok(receipt) => write_json(&mut responses, &StreamSuccess { error_code: 200, receipt }),
+            Err(error) => write_json(&mut responses, &error),
         }
-        answers.extend_from_slice(b"\r\n");
+        responses.extend_from_slice(b"\r\n");
     }
-    (answers.into(), has_ended)
+    (responses.into(), has_ended)
 }
 
 /// Reserves the memory for storing a window, if the login is still valid.

@@ -30,10 +30,10 @@ struct ScriptedStore {
 
 impl ScriptedStore {
     /// A bucket with these settings, whose every address leads to a server with these answers.
-    async fn start(words: &str, answers: &[(u16, &str)]) -> (Bucket, Arc<ScriptedStore>) {
+    async fn start(words: &str, responses: &[(u16, &str)]) -> (Bucket, Arc<ScriptedStore>) {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("store"));
-        let answers = answers.iter().rev().map(|(status, body)| (*status, body.to_string().into())).collect();
-        let store = Arc::new(ScriptedStore { answers: Mutex::new(answers), ..ScriptedStore::default() });
+        let responses = responses.iter().rev().map(|(status, body)| (*status, body.to_string().into())).collect();
+        let store = Arc::new(ScriptedStore { answers: Mutex::new(responses), ..ScriptedStore::default() });
         let listener = env.net().bind("store", 80).await.unwrap();
         let server = Arc::clone(&store);
         let tasks = env.clone();
@@ -72,8 +72,8 @@ impl ScriptedStore {
 async fn refusals_are_told_apart_and_not_repeated() {
     let no_bucket = (404, "<Error><Code>NoSuchBucket</Code></Error>");
     let denied = "<Code>SignatureDoesNotMatch</Code><Message>No.</Message><CanonicalRequest>hush</CanonicalRequest>";
-    let answers = [NO_KEY, no_bucket, NO_KEY, no_bucket, no_bucket, (412, ""), (403, denied)];
-    let (bucket, store) = ScriptedStore::start(S3, &answers).await;
+    let responses = [NO_KEY, no_bucket, NO_KEY, no_bucket, no_bucket, (412, ""), (403, denied)];
+    let (bucket, store) = ScriptedStore::start(S3, &responses).await;
     assert_eq!(bucket.get("a").await, Err(BucketError::NotFound));
     assert_fails(bucket.get("a").await, "create the bucket");
     assert_eq!(bucket.delete("a").await, Ok(()));
@@ -82,18 +82,18 @@ async fn refusals_are_told_apart_and_not_repeated() {
     assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
     let said = "cannot read s3://b/p/a: HTTP 403 Forbidden: SignatureDoesNotMatch: No; check ottla.tier.";
     assert_fails(bucket.get("a").await, said);
-    assert_eq!((store.requests.lock().len(), store.connections.load(Ordering::Relaxed)), (answers.len(), 1));
+    assert_eq!((store.requests.lock().len(), store.connections.load(Ordering::Relaxed)), (responses.len(), 1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn transient_failures_are_repeated_up_to_three_times() {
     let racing = (409, "<Code>ConditionalRequestConflict</Code>");
-    let answers = [&[(503, ""), (500, ""), (429, ""), (200, "x"), racing, (412, "")][..], &[(503, ""); 4]].concat();
-    let (bucket, store) = ScriptedStore::start(S3, &answers).await;
+    let responses = [&[(503, ""), (500, ""), (429, ""), (200, "x"), racing, (412, "")][..], &[(503, ""); 4]].concat();
+    let (bucket, store) = ScriptedStore::start(S3, &responses).await;
     assert_eq!(bucket.get("a").await.unwrap(), "x");
     assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
     assert_fails(bucket.put("a", vec![]).await, "503");
-    assert_eq!((store.requests.lock().len(), bucket.requests().failed), (answers.len(), 8));
+    assert_eq!((store.requests.lock().len(), bucket.requests().failed), (responses.len(), 8));
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,8 +107,8 @@ async fn a_404_of_a_gateway_is_not_a_missing_object() {
 
 #[tokio::test(start_paused = true)]
 async fn a_scan_outlasts_throttling_and_requests_without_a_response() {
-    let answers = [&[(503, ""); 6][..], &[(NEVER, ""), (200, "x")], &[(503, ""); 8]].concat();
-    let (bucket, _) = ScriptedStore::start(S3, &answers).await;
+    let responses = [&[(503, ""); 6][..], &[(NEVER, ""), (200, "x")], &[(503, ""); 8]].concat();
+    let (bucket, _) = ScriptedStore::start(S3, &responses).await;
     assert_eq!(bucket.patient().get("a").await.unwrap(), "x");
     assert_fails(bucket.patient().get("a").await, "503");
 }
@@ -133,10 +133,10 @@ async fn only_the_store_can_say_that_it_keeps_no_versions() {
         (azure, vec![blobs, (200, "<EnumerationResults><Blob><VersionId>1</VersionId></Blob></E>")], Some(true)),
         ("url=gs://b credentials=instance", vec![], None),
     ];
-    for (words, answers, expected) in cases {
-        let (bucket, store) = ScriptedStore::start(words, &answers).await;
-        assert_eq!(bucket.keeps_versions().await.ok(), expected, "{answers:?}");
-        assert_eq!(store.headers("authorization").iter().filter(|it| !it.is_empty()).count(), answers.len());
+    for (words, responses, expected) in cases {
+        let (bucket, store) = ScriptedStore::start(words, &responses).await;
+        assert_eq!(bucket.keeps_versions().await.ok(), expected, "{responses:?}");
+        assert_eq!(store.headers("authorization").iter().filter(|it| !it.is_empty()).count(), responses.len());
     }
 }
 
@@ -148,8 +148,8 @@ async fn a_listing_continues_after_a_failed_page() {
     };
     let more = "<NextContinuationToken>t</NextContinuationToken>";
     let pages = [page("1", more), page("2", more), page("3", "")];
-    let answers = [(200, &*pages[0]), (503, ""), (200, &pages[1]), (NEVER, ""), (200, &pages[2])];
-    let (bucket, store) = ScriptedStore::start(S3, &answers).await;
+    let responses = [(200, &*pages[0]), (503, ""), (200, &pages[1]), (NEVER, ""), (200, &pages[2])];
+    let (bucket, store) = ScriptedStore::start(S3, &responses).await;
     let names: Vec<_> = bucket.list("a").await.unwrap().into_iter().map(|object| object.name).collect();
     assert_eq!(names, ["1", "2", "3"]);
     assert!(store.requests.lock()[4].uri.query().unwrap().contains("start-after=p%2Fa%2F2"));
@@ -166,9 +166,10 @@ async fn uploads_to_s3_have_the_headers_that_policies_require() {
 #[tokio::test(start_paused = true)]
 async fn answers_are_bounded_in_length_and_time() {
     let large = "x".repeat(17 << 20);
-    let wrong = [(206, "abc"), (206, "abcde"), (200, "abcdefghi")].map(|answer| [answer; 4]).concat();
-    let answers = [&[(206, "abcd")][..], &wrong, &[(200, &*large); 5]].concat();
-    let (bucket, _) = ScriptedStore::start(S3, &[&answers[..], &[(NEVER, ""), (NEVER, ""), (200, "")]].concat()).await;
+    let wrong = [(206, "abc"), (206, "abcde"), (200, "abcdefghi")].map(|response| [response; 4]).concat();
+    let responses = [&[(206, "abcd")][..], &wrong, &[(200, &*large); 5]].concat();
+    let (bucket, _) =
+        ScriptedStore::start(S3, &[&responses[..], &[(NEVER, ""), (NEVER, ""), (200, "")]].concat()).await;
     assert_eq!(bucket.get_range("a", 0..4).await.unwrap(), "abcd");
     assert_fails(bucket.get_range("a", 0..4).await, "3 bytes, expected 4");
     assert_fails(bucket.get_range("a", 0..4).await, "5 bytes, expected 4");

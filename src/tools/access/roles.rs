@@ -48,7 +48,7 @@ impl ClusterAccess {
         acls.sort_unstable();
         let facts = match client.ask(Destination::Any, &RolesRequest { principal: principal.map(String::from) }).await {
             Err(error) if error.lacks_facts() => None,
-            answer => Some(answer?),
+            response => Some(response?),
         };
         Ok(ClusterAccess { roles: roles_in(&acls, facts.as_ref()), acls, facts })
     }

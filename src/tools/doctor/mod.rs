@@ -61,24 +61,24 @@ async fn versions(client: &KafkaClient, address: &Address) -> Result<(Advertised
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let unsupported = ErrorCode::UnsupportedVersion.code();
     // Version 3 leaves out the features whose lowest level is 0.
-    let mut answer = client.send(Destination::Any, 4, &request).await;
-    if !answer.as_ref().is_ok_and(|answer| answer.error_code != unsupported) {
-        answer = client.send(Destination::Any, 3, &request).await;
+    let mut response = client.send(Destination::Any, 4, &request).await;
+    if !response.as_ref().is_ok_and(|response| response.error_code != unsupported) {
+        response = client.send(Destination::Any, 3, &request).await;
     }
-    let answer = match answer {
-        Ok(answer) if answer.error_code != unsupported => answer,
+    let response = match response {
+        Ok(response) if response.error_code != unsupported => response,
         Err(ClientError::NoResponse { failure: PeerFailed::NotSent(why), .. }) => return Err(why),
         _ => return Err(format!("{address} did not respond to ApiVersions v3 (Kafka 2.4 or later). {SECURITY_HINT}")),
     };
-    if answer.error_code != 0 {
-        return Err(format!("ApiVersions request failed with error {}", answer.error_code));
+    if response.error_code != 0 {
+        return Err(format!("ApiVersions request failed with error {}", response.error_code));
     }
-    let served = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+    let served = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
     let mut features = BrokerFeatures::new();
-    for feature in &answer.supported_features {
+    for feature in &response.supported_features {
         features.insert(feature.name.to_string(), (feature.min_version, feature.max_version, None));
     }
-    for feature in &answer.finalized_features {
+    for feature in &response.finalized_features {
         features.entry(feature.name.to_string()).or_default().2 = Some(feature.max_version_level);
     }
     Ok((served, features))

@@ -95,22 +95,22 @@ impl Probes<'_> {
 
     async fn cluster(&mut self, target: &Target) -> ProbeResult {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let answer = self.call(METADATA, &request).await?;
-        let id = answer.cluster_id.as_deref().unwrap_or("none").to_owned();
+        let response = self.call(METADATA, &request).await?;
+        let id = response.cluster_id.as_deref().unwrap_or("none").to_owned();
         self.cluster.push(("cluster".into(), id));
-        self.cluster.push(("controller".into(), answer.controller_id.0.to_string()));
-        for broker in &answer.brokers {
+        self.cluster.push(("controller".into(), response.controller_id.0.to_string()));
+        for broker in &response.brokers {
             let rack = broker.rack.as_deref().map(|rack| format!(", rack {rack}")).unwrap_or_default();
             let address = format!("{}:{}{rack}", broker.host, broker.port);
             self.cluster.push((format!("broker {}", broker.node_id.0), address));
         }
-        let brokers = answer.brokers.len();
+        let brokers = response.brokers.len();
         // The broker may be known under another name than it advertises.
-        let at_port = answer.brokers.iter().filter(|broker| broker.port == i32::from(target.address.port));
+        let at_port = response.brokers.iter().filter(|broker| broker.port == i32::from(target.address.port));
         let at_port: Vec<_> = at_port.collect();
         let probed = at_port.iter().find(|broker| at_port.len() == 1 || *broker.host == *target.address.host);
         if let Some(probed) = probed.filter(|_| brokers > 1) {
-            let others = answer.brokers.iter().map(|broker| broker.node_id).filter(|id| *id != probed.node_id);
+            let others = response.brokers.iter().map(|broker| broker.node_id).filter(|id| *id != probed.node_id);
             self.replicas = std::iter::once(probed.node_id).chain(others).take(REPLICAS_MAX).collect();
         }
         if brokers == 0 { Err("the response lists no brokers".into()) } else { Ok(format!("{brokers} broker(s)")) }
@@ -131,10 +131,10 @@ impl Probes<'_> {
         let peer = self.connector.peer(target.address.clone(), CLIENT_ID);
         // The one byte ends a flexible header: it has no tagged fields.
         let body = peer.call_raw(ApiVersionsRequest::KEY, 1000, Bytes::from_static(&[0]), TIMEOUT).await;
-        let answer = ottla_peer::decode::<ApiVersionsRequest>(0, body.map_err(|failed| failed.to_string())?);
-        let answer = answer.map_err(|why| format!("cannot parse the response: {why}"))?;
-        expect(answer.error_code, ErrorCode::UnsupportedVersion)?;
-        Ok(format!("error {}", answer.error_code))
+        let response = ottla_peer::decode::<ApiVersionsRequest>(0, body.map_err(|failed| failed.to_string())?);
+        let response = response.map_err(|why| format!("cannot parse the response: {why}"))?;
+        expect(response.error_code, ErrorCode::UnsupportedVersion)?;
+        Ok(format!("error {}", response.error_code))
     }
 
     async fn order(&mut self) -> ProbeResult {
@@ -155,16 +155,16 @@ impl Probes<'_> {
     async fn unknown_topic(&mut self, name: &str) -> ProbeResult {
         let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-        let answer = self.call(METADATA, &request).await?;
-        let code = answer.topics.first().map_or(0, |topic| topic.error_code);
+        let response = self.call(METADATA, &request).await?;
+        let code = response.topics.first().map_or(0, |topic| topic.error_code);
         expect(code, ErrorCode::UnknownTopicOrPartition).map(|()| format!("error {code}"))
     }
 
     async fn coordinator(&mut self) -> ProbeResult {
         let request = FindCoordinatorRequest::default().with_key(text("ottla-doctor"));
-        let answer = self.call(FIND_COORDINATOR, &request).await?;
-        match answer.error_code {
-            0 => Ok(format!("node {}", answer.node_id.0)),
+        let response = self.call(FIND_COORDINATOR, &request).await?;
+        match response.error_code {
+            0 => Ok(format!("node {}", response.node_id.0)),
             // Its topic is being created: what Kafka says on a new cluster.
             15 => Ok("not available yet".into()),
             code => Err(format!("error {code} ({})", ErrorCode::from_code(code))),
@@ -202,8 +202,8 @@ impl Probes<'_> {
             false => topic.with_num_partitions(-1).with_assignments(vec![assignment]),
         };
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let answer = self.call(CREATE_TOPICS, &request).await?;
-        let code = answer.topics.first().map_or(-1, |topic| topic.error_code);
+        let response = self.call(CREATE_TOPICS, &request).await?;
+        let code = response.topics.first().map_or(-1, |topic| topic.error_code);
         expect(code, ErrorCode::None)?;
         self.leader(name).await
     }
@@ -212,8 +212,8 @@ impl Probes<'_> {
     async fn leader(&mut self, name: &str) -> ProbeResult {
         for _ in 0..100 {
             let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-            let answer = self.call(METADATA, &MetadataRequest::default().with_topics(Some(vec![topic]))).await?;
-            let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+            let response = self.call(METADATA, &MetadataRequest::default().with_topics(Some(vec![topic]))).await?;
+            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
             // A broker may name itself as the leader a moment before it has opened the log, as Kafka's does.
             if let Some(partition) = partition.filter(|partition| partition.error_code == 0)
                 && self.offsets(name, 0).await.is_ok()
@@ -246,8 +246,8 @@ impl Probes<'_> {
         let partition = PartitionProduceData::default().with_records(Some(batch));
         let topic = TopicProduceData::default().with_name(TopicName(text(name))).with_partition_data(vec![partition]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic]);
-        let answer = self.call(PRODUCE, &request).await?;
-        let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
+        let response = self.call(PRODUCE, &request).await?;
+        let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
         partition
             .map(|found| (found.error_code, found.base_offset))
             .ok_or("the Produce response has no entry for the test partition".into())
@@ -279,8 +279,8 @@ impl Probes<'_> {
             .with_max_bytes(1 << 20)
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
-        let answer = self.call(FETCH, &request).await?;
-        let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
+        let response = self.call(FETCH, &request).await?;
+        let partition = response.responses.first().and_then(|topic| topic.partitions.first());
         let partition = partition.ok_or("the Fetch response has no entry for the test partition")?;
         expect(partition.error_code, ErrorCode::None)?;
         partition.records.clone().ok_or("no records".into())
@@ -292,8 +292,8 @@ impl Probes<'_> {
             let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
             let topic = ListOffsetsTopic::default().with_name(TopicName(text(name))).with_partitions(vec![partition]);
             let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-            let answer = self.call(LIST_OFFSETS, &request).await?;
-            let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+            let response = self.call(LIST_OFFSETS, &request).await?;
+            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
             let partition = partition.ok_or("the ListOffsets response has no entry for the test partition")?;
             expect(partition.error_code, ErrorCode::None)?;
             found.push(partition.offset);
@@ -305,13 +305,13 @@ impl Probes<'_> {
         let request =
             InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(TIMEOUT_MS);
         let mut backoff = RetryPolicy { timeout: TIMEOUT, ..RetryPolicy::DEFAULT }.begin(self.connector.env());
-        let mut answer = self.call(INIT_PRODUCER_ID, &request).await?;
+        let mut response = self.call(INIT_PRODUCER_ID, &request).await?;
         // Kafka answers so until it has its first block of producer ids.
-        while answer.error_code == ErrorCode::CoordinatorLoadInProgress.code() && backoff.wait().await {
-            answer = self.call(INIT_PRODUCER_ID, &request).await?;
+        while response.error_code == ErrorCode::CoordinatorLoadInProgress.code() && backoff.wait().await {
+            response = self.call(INIT_PRODUCER_ID, &request).await?;
         }
-        expect(answer.error_code, ErrorCode::None)?;
-        let id = answer.producer_id.0;
+        expect(response.error_code, ErrorCode::None)?;
+        let id = response.producer_id.0;
         let batch = self.batch(Codec::None, Some((id, 0)))?;
         for what in ["first attempt", "retry"] {
             let (code, offset) = self.produce(name, batch.clone()).await?;
@@ -344,8 +344,8 @@ impl Probes<'_> {
             }
         };
         let version = if request.topics.is_empty() { DELETE_TOPICS } else { DELETE_TOPICS + 1 };
-        let answer = self.call(version, &request.with_timeout_ms(TIMEOUT_MS)).await?;
-        let code = answer.responses.first().map_or(-1, |topic| topic.error_code);
+        let response = self.call(version, &request.with_timeout_ms(TIMEOUT_MS)).await?;
+        let code = response.responses.first().map_or(-1, |topic| topic.error_code);
         expect(code, ErrorCode::None).map(|()| name.to_owned())
     }
 }

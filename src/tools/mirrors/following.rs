@@ -144,12 +144,12 @@ impl<'a> MirrorWatch<'a> {
         loop {
             env.sleep(self.pause).await;
             let requested = env.now();
-            let answer = self.client.mirrors().await;
-            let topics = answer.iter().flat_map(|all| &all.mirrors).flat_map(|mirror| &mirror.topics);
+            let response = self.client.mirrors().await;
+            let topics = response.iter().flat_map(|all| &all.mirrors).flat_map(|mirror| &mirror.topics);
             let partitions = u32::try_from(topics.map(|it| it.partitions.len()).sum::<usize>()).unwrap_or(u32::MAX);
             let longest = PAUSE_MAX.max(PAUSE_PER_PARTITION * partitions);
             self.pause = ((env.now() - requested) * PAUSE_FACTOR).clamp(PAUSE_MIN, longest);
-            match answer {
+            match response {
                 Ok(all) if all.metadata_offset < self.metadata_offset => {}
                 Ok(all) => {
                     self.metadata_offset = all.metadata_offset;

@@ -24,10 +24,10 @@ pub fn fill(client: &mut Client) {
         .with_member_id(text("member"))
         .with_subscribed_topic_names(Some(vec![topic.wire()]));
     loop {
-        let answer = client.call(1, &beat);
-        assert_eq!(answer.error_code, code::NONE);
-        beat.member_epoch = answer.member_epoch;
-        if answer.assignment.is_some_and(|assigned| !assigned.topic_partitions.is_empty()) {
+        let response = client.call(1, &beat);
+        assert_eq!(response.error_code, code::NONE);
+        beat.member_epoch = response.member_epoch;
+        if response.assignment.is_some_and(|assigned| !assigned.topic_partitions.is_empty()) {
             break;
         }
     }
@@ -57,9 +57,9 @@ pub fn take_the_released(client: &mut Client) {
 
 /// Opens a session. Returns the first offset, the last offset and the delivery count of each range that it acquires.
 fn acquire(client: &mut Client, topic: &Topic) -> Vec<(i64, i64, i16)> {
-    let answer = client.call(1, &fetch(topic, 0, &[]));
-    assert_eq!(answer.error_code, code::NONE);
-    let found = &answer.responses[0].partitions[0];
+    let response = client.call(1, &fetch(topic, 0, &[]));
+    assert_eq!(response.error_code, code::NONE);
+    let found = &response.responses[0].partitions[0];
     assert_eq!(found.error_code, code::NONE);
     found.acquired_records.iter().map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect()
 }

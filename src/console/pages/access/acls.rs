@@ -7,7 +7,7 @@ use super::{
 };
 use crate::kit::forms::field;
 use crate::kit::parts::{command, empty, name, properties};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::{counted, shell_word};
 use ottla_security::acl::{
     Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
@@ -96,7 +96,7 @@ pub(super) async fn add(visit: Visit) -> PageOutcome {
         acls.iter().try_for_each(check_new_acl).map_err(PageFailure::invalid)?;
         add_acls(&visit.client(), &acls).await?;
         let notice = format!("Added {} for {}", counted(acls.len(), "ACL"), grant.principal);
-        PageAnswer::done(visit.link(&["acls"]).with("q", &grant.principal), notice)
+        PageResponse::done(visit.link(&["acls"]).with("q", &grant.principal), notice)
     };
     added.await.or_else(|failure| form_page(new_page(&visit), Some(failure)))
 }
@@ -129,7 +129,7 @@ pub(super) async fn remove(visit: Visit) -> PageOutcome {
     if removed.is_empty() {
         return Err(PageFailure::not_found("These ACLs do not exist"));
     }
-    PageAnswer::done(
+    PageResponse::done(
         visit.link(&["acls"]),
         format!("Removed {} for {}", counted(removed.len(), "ACL"), grant.principal),
     )

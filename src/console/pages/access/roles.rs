@@ -6,7 +6,7 @@ use super::acls::with_removal;
 use super::{form_card, form_page, may_change, named, principal, role_link, with_permissions, without_authorizer};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, badge, banner, command, empty, name, none};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::acl::ResourceType;
 use ottla_security::roles::ROLE;
@@ -66,7 +66,7 @@ pub(super) async fn create(visit: Visit) -> PageOutcome {
         let acls = acls.map_err(PageFailure::invalid)?;
         access.create_role(&client, role, &acls, visit.flag("extend")).await?;
         let verb = if access.roles.contains_key(role) { "Updated" } else { "Created" };
-        PageAnswer::done(role_link(&visit, "role", role), format!("{verb} role {role}"))
+        PageResponse::done(role_link(&visit, "role", role), format!("{verb} role {role}"))
     };
     created.await.or_else(|failure| form_page(new_page(&visit, &access), Some(failure)))
 }
@@ -78,7 +78,7 @@ pub(super) async fn assign(visit: Visit) -> PageOutcome {
     let member = visit.query.get("stored").map_or_else(|| member_principal(visit.text("member")), String::from);
     let access = ClusterAccess::read(&client, None).await?;
     match access.assign(&client, role, std::slice::from_ref(&member)).await {
-        Ok(()) => PageAnswer::done(role_link(&visit, "role", role), format!("Assigned role {role} to {member}")),
+        Ok(()) => PageResponse::done(role_link(&visit, "role", role), format!("Assigned role {role} to {member}")),
         Err(error) => form_page(role_page(&visit, &access)?, Some(error.into())),
     }
 }
@@ -107,7 +107,7 @@ pub(super) async fn unassign(visit: Visit) -> PageOutcome {
     // A role without rights ends with its last member.
     let next =
         if access.role(role)?.acls.is_empty() { visit.link(&["roles"]) } else { role_link(&visit, "role", role) };
-    PageAnswer::done(next, format!("Removed {member} from role {role}"))
+    PageResponse::done(next, format!("Removed {member} from role {role}"))
 }
 
 pub(super) async fn deletion(visit: Visit) -> PageOutcome {
@@ -125,7 +125,7 @@ pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let role = named(&visit)?;
     let client = visit.client();
     ClusterAccess::read(&client, None).await?.delete_role(&client, role).await?;
-    PageAnswer::done(visit.link(&["roles"]), format!("Deleted role {role}"))
+    PageResponse::done(visit.link(&["roles"]), format!("Deleted role {role}"))
 }
 
 fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageFailure> {

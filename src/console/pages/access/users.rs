@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::{form_card, form_page, may_change, named, principal, role_link, user_link, with_permissions};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, badge, banner, card, command, empty, name, none, properties};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::Secret;
 use ottla_security::roles::USER;
@@ -83,7 +83,7 @@ pub(super) async fn new(visit: Visit) -> PageOutcome {
 pub(super) async fn create(visit: Visit) -> PageOutcome {
     let user = visit.text("user");
     match save_password(&visit, user, true).await {
-        Ok(()) => PageAnswer::done(user_link(&visit, "user", user), format!("Created user {user}")),
+        Ok(()) => PageResponse::done(user_link(&visit, "user", user), format!("Created user {user}")),
         Err(failure) => form_page(new_page(&visit), Some(failure)),
     }
 }
@@ -95,7 +95,7 @@ pub(super) async fn password(visit: Visit) -> PageOutcome {
 pub(super) async fn change_password(visit: Visit) -> PageOutcome {
     let user = named(&visit)?;
     match save_password(&visit, user, false).await {
-        Ok(()) => PageAnswer::done(user_link(&visit, "user", user), format!("Password set for {user}")),
+        Ok(()) => PageResponse::done(user_link(&visit, "user", user), format!("Password set for {user}")),
         Err(failure) => form_page(password_page(&visit, user), Some(failure)),
     }
 }
@@ -128,7 +128,7 @@ pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let client = visit.client();
     let acls = if visit.flag("acls") { UserPermissions::read(&client, user).await?.inherited_acls } else { Vec::new() };
     delete_user(&client, user, &acls).await?;
-    PageAnswer::done(visit.link(&["users"]), format!("Deleted user {user}"))
+    PageResponse::done(visit.link(&["users"]), format!("Deleted user {user}"))
 }
 
 async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(), PageFailure> {

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::card;
-use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_tools::balancing::{self, Leavers, words};
 
@@ -95,7 +95,7 @@ fn whole_plan(visit: &Visit, report: &BalancingReport) -> Markup {
 }
 
 fn done(visit: &Visit, notice: String) -> PageOutcome {
-    PageAnswer::done(visit.link(&["balancing"]), notice)
+    PageResponse::done(visit.link(&["balancing"]), notice)
 }
 
 fn factor(visit: &Visit) -> Result<Option<u16>, PageFailure> {

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::shared::{connect_client, connector_link, error_page, health_badge, selected_cluster, state_badge};
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, card, empty, name, none, properties};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_admin::connect::{ConnectorAction, ConnectorDetails, ConnectorSetting, ConnectorStatus, HIDDEN};
 use ottla_base::phrases::{grouped, printable};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -57,7 +57,7 @@ async fn change(visit: &Visit, action: ConnectorAction) -> PageOutcome {
     match changed.await {
         Ok(change) => {
             let link = connector_link(visit, "connector", &change.cluster, &change.name);
-            PageAnswer::done(link, change_summary(action, &change))
+            PageResponse::done(link, change_summary(action, &change))
         }
         Err(error) => error_page(visit, error),
     }

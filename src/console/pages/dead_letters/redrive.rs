@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::causes::causes_link;
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, PageUpdate, Visit};
 use crate::pages::records::partition_count;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
@@ -102,7 +102,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
         drop(progress);
         let page = ConsolePage::new(MenuEntry::DEAD_LETTERS, "Redrive").below(visit.text("name"), back.clone());
         return match outcome(&end, count) {
-            (Tone::Good, sentence) => PageAnswer::done(back, sentence),
+            (Tone::Good, sentence) => PageResponse::done(back, sentence),
             (Tone::Bad, sentence) => page.failed(&PageFailure::new(409, sentence)).body(reasons(&end.0)).show(),
             (tone, sentence) => page.body(banner(tone, &sentence, reasons(&end.0))).show(),
         };
@@ -124,7 +124,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
         let (tone, sentence) = outcome(&end, count);
         banner(tone, &sentence, html! { (reasons(&end.0)) p { a href=(back) { "Back to dead-letter topic" } } })
     });
-    Ok(PageAnswer::Updates(changes.chain(last).map(|shown| PageUpdate::replace("progress", shown)).boxed()))
+    Ok(PageResponse::Updates(changes.chain(last).map(|shown| PageUpdate::replace("progress", shown)).boxed()))
 }
 
 /// The plan and the scope of a request whose caller may read the letters and remember what was sent.

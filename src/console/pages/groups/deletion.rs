@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::cells::{action_link, action_page, group_id, named_report};
 use crate::kit::parts::{Tone, banner, name};
-use crate::kit::{ConsolePage, Listing, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{GroupChangeError, GroupReport, ReportedPartition, delete_group, delete_offsets};
@@ -22,8 +22,8 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
     };
     match (done, topic) {
         (Err(why), _) => page(&visit).await?.failed(&why.into()).show(),
-        (Ok(()), "") => PageAnswer::done(visit.link(&["groups"]), format!("Deleted group {id}")),
-        (Ok(()), _) => PageAnswer::done(visit.group_link(id), format!("Deleted offsets for topic {topic}")),
+        (Ok(()), "") => PageResponse::done(visit.link(&["groups"]), format!("Deleted group {id}")),
+        (Ok(()), _) => PageResponse::done(visit.group_link(id), format!("Deleted offsets for topic {topic}")),
     }
 }
 

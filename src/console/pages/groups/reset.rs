@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::cells::{action_link, action_page, group_id, named_report};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name};
-use crate::kit::{Listing, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{Listing, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{
@@ -51,7 +51,7 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
     if let Err(why) = apply_reset(&visit.client(), id, &changes).await {
         return action_page(&visit, TITLE).body(form(&visit, &report)).failed(&why.into()).show();
     }
-    PageAnswer::done(visit.group_link(id), format!("Reset offsets for {}", counted(changes.len(), "partition")))
+    PageResponse::done(visit.group_link(id), format!("Reset offsets for {}", counted(changes.len(), "partition")))
 }
 
 async fn planned(visit: &Visit) -> Result<ResetPlan, PageFailure> {

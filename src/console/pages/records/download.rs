@@ -18,7 +18,7 @@ use super::record::{requested_record, too_large};
 use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
 use super::selection::{RecordSelection, partition_count};
 use super::window::{ScanOrder, ScannedRecord};
-use crate::kit::{PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_registry::{SchemaRef, SchemaWorker};
 use ottla_tools::records::json_text::is_json;
 use ottla_tools::records::{CsvLayout, DecodedField, KeyOrValue, ShownRecord, write_decoded_line};
@@ -99,7 +99,7 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
         let chunk = download.chunk().await.map_err(|failure| failure.message)?;
         Ok(chunk.map(|chunk| (chunk, (download, permit))))
     });
-    Ok(PageAnswer::Download {
+    Ok(PageResponse::Download {
         name,
         length,
         chunks: stream::iter(header.into_iter().chain(first).map(Ok)).chain(rest).boxed(),
@@ -117,7 +117,7 @@ pub(super) async fn bytes(visit: Visit) -> PageOutcome {
     // The permit lasts until the browser has taken the bytes.
     let length = Some(bytes.len());
     let chunks = stream::iter([Ok(bytes)]).map(move |chunk| (chunk, &permit).0);
-    Ok(PageAnswer::Download { name, length, chunks: chunks.boxed() })
+    Ok(PageResponse::Download { name, length, chunks: chunks.boxed() })
 }
 
 fn write_line(

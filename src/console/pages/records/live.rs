@@ -17,7 +17,7 @@ use super::selection::{MERGED_MAX, RecordSelection, chosen_link, partition_count
 use super::table::{RecordRow, gaps, make_row, record_rows, record_table, table_width};
 use super::window::ScanOrder;
 use crate::kit::parts::{Tone, badge, banner};
-use crate::kit::{PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
+use crate::kit::{PageFailure, PageOutcome, PageResponse, PageUpdate, Visit};
 use crate::pages::topics::topic_page;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::memory::FairPermit;
@@ -72,7 +72,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             let (updates, goes_on) = view.step().await;
             Some((stream::iter(updates), goes_on.then_some(view)))
         });
-        return Ok(PageAnswer::Updates(looks.flatten().boxed()));
+        return Ok(PageResponse::Updates(looks.flatten().boxed()));
     }
     let (selection, rows, scan) = view.look().await?;
     let updates = visit.here().with("after", selection.places(&selection.ranges, |range| range.end));

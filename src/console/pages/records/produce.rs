@@ -15,7 +15,7 @@ use super::selection::{MERGED_MAX, partition_count, record_link, records_link};
 use super::window::HEADERS_MAX;
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::name;
-use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_records::{Codec, Header};
 use ottla_registry::{Framed, RegistryRequest, SchemaRef, WantedSchema};
@@ -64,7 +64,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
                 to = record_link(&visit, topic, partition, offset);
             }
             let separator = if note.is_empty() { "" } else { ". " };
-            PageAnswer::done(to, format!("Record produced to {}{separator}{note}", position_list(&positions)))
+            PageResponse::done(to, format!("Record produced to {}{separator}{note}", position_list(&positions)))
         }
         Err(failure) => form(&visit, count, copy).await.failed(&failure).show(),
     }

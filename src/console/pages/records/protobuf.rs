@@ -8,7 +8,7 @@ use super::formats::PartFormat;
 use super::schema_choice::{self, FILE_PREFIX, PARAMETERS, decoder_of};
 use super::selection::{chosen_link, partition_count};
 use crate::kit::forms::field;
-use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::byte_size;
 use ottla_tools::records::{BareProtoDecoder, KeyOrValue};
 use ottla_web::{Operation, ResourceType};
@@ -63,7 +63,7 @@ pub(super) async fn upload(visit: Visit) -> PageOutcome {
     let [schema, message] = PARAMETERS[part as usize];
     let list = chosen_link(&visit, &[]).with(PartFormat::PARAMETERS[part as usize], PartFormat::Protobuf.parameter());
     let list = list.with(schema, format!("{FILE_PREFIX}{id}")).with(message, "");
-    PageAnswer::done(list, format!("{}s are decoded as message type {}", part.label(), decoder.message))
+    PageResponse::done(list, format!("{}s are decoded as message type {}", part.label(), decoder.message))
 }
 
 /// Only those who can read records may take memory for a file.

@@ -17,7 +17,7 @@ use super::scan::{RecordScan, RecordSieve, ScanLimits};
 use super::selection::{RecordSelection, chosen_link, order_of};
 use super::table::{RecordRow, gaps, make_row, record_rows, record_table};
 use crate::kit::parts::{Tone, banner, empty};
-use crate::kit::{Link, PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
+use crate::kit::{Link, PageFailure, PageOutcome, PageResponse, PageUpdate, Visit};
 use ottla_base::ids::PartitionIndex;
 use ottla_base::memory::FairPermit;
 use ottla_base::phrases::{byte_size, counted, grouped};
@@ -73,7 +73,7 @@ pub(super) async fn updates(visit: Visit, count: usize, filter: RecordFilter) ->
         let (updates, goes_on) = search.step().await;
         Some((stream::iter(updates), goes_on.then_some(search)))
     });
-    Ok(PageAnswer::Updates(steps.flatten().boxed()))
+    Ok(PageResponse::Updates(steps.flatten().boxed()))
 }
 
 /// A key lies in one partition as a rule, but nothing says which hash its producer has used.

@@ -102,11 +102,11 @@ impl RecordSelection {
         };
         // Asked first, so that it exceeds the stable offset only if a transaction is open, however fast records arrive.
         let high_watermarks = ask((END, Visible::Everything)).await;
-        let mut answers = join_all(questions.into_iter().map(ask)).await;
-        answers.insert(2, high_watermarks);
+        let mut responses = join_all(questions.into_iter().map(ask)).await;
+        responses.insert(2, high_watermarks);
         let mut selection = RecordSelection { first: partitions.start, ..RecordSelection::default() };
         for name in &names {
-            let found: Result<Vec<Offset>, _> = answers.iter().map(|answer| answer[name].clone()).collect();
+            let found: Result<Vec<Offset>, _> = responses.iter().map(|response| response[name].clone()).collect();
             let found = match found.map_err(PageFailure::from) {
                 Ok(found) => found,
                 Err(failure) if failure.status < 500 || names.len() == 1 => return Err(failure),

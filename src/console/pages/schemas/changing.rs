@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::versions::{render, versions_of};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, banner, card};
-use crate::kit::{ConsolePage, Link, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use crate::pages::records::subject_link;
 use ottla_base::phrases::counted;
 use ottla_registry::{RegistryRequest, RegistrySnapshot};
@@ -44,9 +44,9 @@ pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let versions = RegistryRequest { method: "GET", path: &["subjects", subject, "versions"], query: "" };
     match version {
         Some(version) if registry.send::<Value>(&visit.caller, versions, None).await.is_ok() => {
-            PageAnswer::done(subject_link(&visit, subject), format!("Deleted version {version}"))
+            PageResponse::done(subject_link(&visit, subject), format!("Deleted version {version}"))
         }
-        _ => PageAnswer::done(visit.link(&["schemas"]), format!("Deleted subject {subject}")),
+        _ => PageResponse::done(visit.link(&["schemas"]), format!("Deleted subject {subject}")),
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn set_level(visit: Visit) -> PageOutcome {
         "" => "The subject now uses the registry's default compatibility level".to_owned(),
         level => format!("Set the compatibility level to {level}"),
     };
-    PageAnswer::done(subject_link(&visit, subject), notice)
+    PageResponse::done(subject_link(&visit, subject), notice)
 }
 
 /// Nothing for a caller who may not change the level.

@@ -12,7 +12,7 @@ use super::difference::{DIFFERENCE_TIMEOUT, LineChange, changed_lines, line_chan
 use super::versions::{ShownReference, ShownVersion, compatibility, edit_link, version, versions_of};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name};
-use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use crate::pages::records::{subject_link, type_name};
 use ottla_registry::RegistryRequest;
 
@@ -138,7 +138,7 @@ async fn register(visit: &Visit, subject: &EditedSubject, draft: &ShownVersion) 
         true => format!("Version {version} already has this schema, so no version was added"),
         false => format!("Registered version {version} with schema ID {id}"),
     };
-    PageAnswer::done(subject_link(visit, &subject.name).with("version", version), notice)
+    PageResponse::done(subject_link(visit, &subject.name).with("version", version), notice)
 }
 
 async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) -> Result<Markup, PageFailure> {

@@ -8,7 +8,7 @@ use super::shared::{action_page, named_topic, partitions_of, until_seen};
 use super::warnings::{confirm_button, preview_field, unconfirmed, warnings_banner};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, banner};
-use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::phrases::counted;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan};
 use ottla_tools::change_warnings::{ChangeWarning, PlannedChange};
@@ -51,7 +51,7 @@ pub(super) async fn create_topic(visit: Visit) -> PageOutcome {
     }
     let topic = plan.name;
     until_seen(&visit, || async { Ok(partitions_of(&visit, &topic).await? > 0) }).await;
-    PageAnswer::done(visit.topic_link(&topic), format!("Created topic {topic}"))
+    PageResponse::done(visit.topic_link(&topic), format!("Created topic {topic}"))
 }
 
 pub(super) async fn new_partitions(visit: Visit) -> PageOutcome {
@@ -76,7 +76,7 @@ pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
     }
     let total = total.unsigned_abs() as usize;
     until_seen(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? >= total) }).await;
-    PageAnswer::done(visit.topic_link(&topic.name), format!("The topic now has {}", counted(total, "partition")))
+    PageResponse::done(visit.topic_link(&topic.name), format!("The topic now has {}", counted(total, "partition")))
 }
 
 fn topic_form(visit: &Visit, warnings: &[ChangeWarning]) -> ConsolePage {

@@ -10,7 +10,7 @@ use super::shared::{action_page, missing_loads, named_topic, partitions_of, unti
 use super::warnings::warnings_banner;
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name, silent_nodes, stat};
-use crate::kit::{ConsolePage, Listing, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, PageFailure, PageOutcome, PageResponse, Visit};
 use crate::pages::groups;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -42,7 +42,7 @@ pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
     let mut failures = visit.client().delete_records_before(&starts).await;
     let done = counted(starts.len() - failures.len(), "partition");
     let Some((_, error)) = failures.pop() else {
-        return PageAnswer::done(visit.topic_link(&topic.name), format!("Deleted records from {done}"));
+        return PageResponse::done(visit.topic_link(&topic.name), format!("Deleted records from {done}"));
     };
     let is_violation = error.code() == ErrorCode::PolicyViolation;
     let mut failure = PageFailure::from(error);
@@ -72,7 +72,7 @@ pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
         return topic_deletion_page(&visit, &topic).await.failed(&failure).show();
     }
     until_seen(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? == 0) }).await;
-    PageAnswer::done(visit.link(&["topics"]), format!("Deleted topic {}", topic.name))
+    PageResponse::done(visit.link(&["topics"]), format!("Deleted topic {}", topic.name))
 }
 
 /// The fields or their preview, never both: the button would not delete what was typed after the preview.

@@ -23,17 +23,17 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?;
     let client = visit.client();
-    let (answer, tier) = join(client.partition_loads(&topic.name), client.tier_overview(Some(&topic.name))).await;
+    let (response, tier) = join(client.partition_loads(&topic.name), client.tier_overview(Some(&topic.name))).await;
     let tier = tier.unwrap_or_default();
     let stored = tier.topics.get(&topic.name);
     let (moves, delay) = join(reassignments(&visit, &topic), super::delays::section(&visit, &topic)).await;
     let body = html! {
-        (missing_loads(answer.as_ref().map(|loads| &loads.silent[..])))
-        @if let Ok(loads) = &answer {
+        (missing_loads(response.as_ref().map(|loads| &loads.silent[..])))
+        @if let Ok(loads) = &response {
             (figures(&loads.total, loads.partitions.len() >= topic.partitions.len(), stored))
         }
         (delay)
-        (table(&visit, &topic, answer.as_ref().ok(), &moves, &tier))
+        (table(&visit, &topic, response.as_ref().ok(), &moves, &tier))
     };
     topic_page(&visit, &topic.name, "")
         .summary(html! { (summary(&topic)) (tier_parts::badges(stored)) })

@@ -8,7 +8,7 @@ use super::shared::{action_page, may, named_topic, topic_page, until_seen};
 use super::warnings::{preview_field, shortens_retention, unconfirmed, warnings_banner};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, badge, card, command, name, none, properties};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, TopicDescription};
@@ -101,7 +101,7 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     })
     .await;
     let notice = if value.is_some() { format!("Updated {key}") } else { format!("Reset {key}") };
-    PageAnswer::done(visit.link(&["topics", &topic.name, "settings"]), notice)
+    PageResponse::done(visit.link(&["topics", &topic.name, "settings"]), notice)
 }
 
 /// The settings of a resource, by their source; within one, the common first and those without effect last.

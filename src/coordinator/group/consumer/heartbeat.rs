@@ -151,12 +151,12 @@ impl ConsumerUpdate<'_> {
     /// Refuses a member whose epoch is not the one that the coordinator knows.
     fn check_epoch(&self, request: &ConsumerGroupHeartbeat) -> Result<(), ApiError> {
         let progress = &self.known_member(&request.member_id)?.progress;
-        let missed_answer = || {
+        let missed_response = || {
             let owned = request.owned.as_ref();
             let is_had = |owned: &PartitionSet| owned.iter().all(|at| progress.assigned.contains_key(at));
             request.epoch == progress.previous_epoch && owned.is_some_and(is_had)
         };
-        let is_current = request.epoch == progress.epoch || missed_answer();
+        let is_current = request.epoch == progress.epoch || missed_response();
         if is_current && progress.state != MemberState::Unknown {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use crate::group::consumer::record::{MemberKey, TargetEpochValue};
 use crate::group::limits::{after, group_settings};
 use crate::group::record::GroupRecord;
 use crate::group::requests::{GroupId, GroupState, GroupTimer, InstanceId, MemberId};
-use crate::group::table::GroupAnswer;
+use crate::group::table::GroupResponse;
 use crate::group::update::ClassicUpdate;
 use crate::shard::{DecisionContext, RequestId, TimerChange};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -27,7 +27,7 @@ pub(in crate::group) struct ModernUpdate<'a, K: GroupKind> {
     /// The group is a classic one from now on.
     pub(in crate::group) downgraded: Option<ClassicUpdate>,
     pub(in crate::group) records: Vec<GroupRecord>,
-    pub(in crate::group) answers: Vec<(RequestId, Result<GroupAnswer, ErrorCode>)>,
+    pub(in crate::group) answers: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
     pub(in crate::group) timers: Vec<TimerChange<GroupTimer>>,
     /// What the journal does not keep has changed.
     pub(in crate::group) has_changed: bool,

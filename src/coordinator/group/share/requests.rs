@@ -4,7 +4,7 @@ use super::messages::{BeginShareDeletion, SetShareOffsets, ShareGroupHeartbeat, 
 use super::{ShareGroup, ShareUpdate};
 use crate::group::decisions::{change, not_found};
 use crate::group::requests::GroupId;
-use crate::group::table::GroupAnswer;
+use crate::group::table::GroupResponse;
 use crate::group::types::Group;
 use crate::group::{GroupEntry, GroupShard};
 use crate::shard::{Decision, DecisionContext, RequestId};
@@ -42,7 +42,7 @@ impl GroupShard {
         id: RequestId,
     ) -> Decision<GroupShard> {
         let update = request.check().and_then(|()| self.share_update(context, &request.group, request.epoch == 0));
-        change(update, id, |update| update.heartbeat(request), GroupAnswer::ShareGroupHeartbeat)
+        change(update, id, |update| update.heartbeat(request), GroupResponse::ShareGroupHeartbeat)
     }
 
     pub(in crate::group) fn shared_partitions_changed(
@@ -53,10 +53,10 @@ impl GroupShard {
     ) -> Decision<GroupShard> {
         // The group may have been deleted meanwhile.
         let Ok(mut update) = self.share_update(context, &changed.group, false) else {
-            return Decision::answer(id, GroupAnswer::SharedPartitionsChanged(()));
+            return Decision::answer(id, GroupResponse::SharedPartitionsChanged(()));
         };
         update.partitions_changed(changed);
-        update.answer(id, Ok(GroupAnswer::SharedPartitionsChanged(())))
+        update.answer(id, Ok(GroupResponse::SharedPartitionsChanged(())))
     }
 
     pub(in crate::group) fn set_share_offsets(
@@ -66,7 +66,7 @@ impl GroupShard {
         id: RequestId,
     ) -> Decision<GroupShard> {
         let update = self.share_update(context, &request.group, true);
-        change(update, id, |update| update.set_offsets(request), GroupAnswer::SetShareOffsets)
+        change(update, id, |update| update.set_offsets(request), GroupResponse::SetShareOffsets)
     }
 
     pub(in crate::group) fn begin_share_deletion(
@@ -77,6 +77,6 @@ impl GroupShard {
     ) -> Decision<GroupShard> {
         let update = self.share_update(context, &request.group, false);
         let begin = |update: &mut ShareUpdate<'_>| update.begin_deletion(request.topics.as_ref());
-        change(update, id, begin, GroupAnswer::BeginShareDeletion)
+        change(update, id, begin, GroupResponse::BeginShareDeletion)
     }
 }

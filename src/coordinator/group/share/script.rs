@@ -17,7 +17,7 @@ use super::messages::{
 use crate::group::consumer::script::{partition_ids, show_partitions, show_values, topic_id};
 use crate::group::partitions::{PartitionSet, by_topic};
 use crate::group::record::GroupRecord;
-use crate::group::table::{GroupAnswer, GroupRequest};
+use crate::group::table::{GroupRequest, GroupResponse};
 use crate::script_lines::ScriptLine;
 
 /// The request that a line stands for; `None` for other lines.
@@ -94,9 +94,9 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
 }
 
 /// The answer of a share group; `None` for others.
-pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
-    Some(match answer {
-        GroupAnswer::ShareGroupHeartbeat(Ok(alive)) => {
+pub fn show_response(response: &GroupResponse) -> Option<String> {
+    Some(match response {
+        GroupResponse::ShareGroupHeartbeat(Ok(alive)) => {
             let assigned = alive.assignment.as_ref().map_or_else(String::new, show_partitions);
             let mut text = format!("alive {} epoch={}{assigned}", alive.member_id, alive.epoch);
             if let Some(requested) = &alive.initialization {
@@ -105,8 +105,8 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
             }
             text
         }
-        GroupAnswer::ShareGroupHeartbeat(Err(refused)) => format!("share {}", refused.code),
-        GroupAnswer::DescribeShareGroup(Ok(group)) => {
+        GroupResponse::ShareGroupHeartbeat(Err(refused)) => format!("share {}", refused.code),
+        GroupResponse::DescribeShareGroup(Ok(group)) => {
             let mut text =
                 format!("described {} epochs={}/{}", group.state.name(), group.epoch, group.assignment_epoch);
             for member in &group.members {
@@ -114,20 +114,20 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
             }
             text
         }
-        GroupAnswer::DescribeShareGroup(Err(refused)) => format!("describe-share {}", refused.code),
-        GroupAnswer::ListSharedPartitions(partitions) => {
+        GroupResponse::DescribeShareGroup(Err(refused)) => format!("describe-share {}", refused.code),
+        GroupResponse::ListSharedPartitions(partitions) => {
             let ids: PartitionSet = partitions.iter().map(|partition| partition.id).collect();
             format!("shared{}", show_partitions(&by_topic(&ids)))
         }
-        GroupAnswer::SharedPartitionsChanged(()) => "noted".to_owned(),
-        GroupAnswer::SetShareOffsets(Ok(requested)) => {
+        GroupResponse::SharedPartitionsChanged(()) => "noted".to_owned(),
+        GroupResponse::SetShareOffsets(Ok(requested)) => {
             format!("asks for{} of epoch {}", show_offsets(&requested.partitions), requested.state_epoch)
         }
-        GroupAnswer::SetShareOffsets(Err(refused)) => format!("share-offsets {}", refused.code),
-        GroupAnswer::BeginShareDeletion(Ok(deletion)) => {
+        GroupResponse::SetShareOffsets(Err(refused)) => format!("share-offsets {}", refused.code),
+        GroupResponse::BeginShareDeletion(Ok(deletion)) => {
             format!("deletes{}", show_partitions(&by_topic(&deletion.partitions)))
         }
-        GroupAnswer::BeginShareDeletion(Err(refused)) => format!("unshare {}", refused.code),
+        GroupResponse::BeginShareDeletion(Err(refused)) => format!("unshare {}", refused.code),
         _ => return None,
     })
 }

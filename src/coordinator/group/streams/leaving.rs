@@ -103,10 +103,10 @@ impl StreamsUpdate<'_> {
     fn check_epoch(&self, request: &StreamsGroupHeartbeat) -> Result<(), ApiError> {
         let progress = &self.known_member(&request.member_id)?.progress;
         let is_had = |owned: &Tasks| owned.is_within(&progress.assigned);
-        let missed_answer = request.epoch == progress.previous_epoch && request.owned.as_ref().is_some_and(is_had);
+        let missed_response = request.epoch == progress.previous_epoch && request.owned.as_ref().is_some_and(is_had);
         // What a newer version wrote is given up by a member that has nothing.
         let is_known = progress.state != TaskProgress::Unknown || request.owned.as_ref().is_some_and(Tasks::is_empty);
-        if is_known && (request.epoch == progress.epoch || missed_answer) {
+        if is_known && (request.epoch == progress.epoch || missed_response) {
             return Ok(());
         }
         Err(Self::fenced(request.epoch, progress.epoch, ""))

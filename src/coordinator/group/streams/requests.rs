@@ -5,7 +5,7 @@ use super::{StreamsGroup, StreamsUpdate};
 use crate::group::decisions::{change, not_found};
 use crate::group::record::GroupRecord;
 use crate::group::requests::{GroupId, GroupTimer};
-use crate::group::table::GroupAnswer;
+use crate::group::table::GroupResponse;
 use crate::group::types::Group;
 use crate::group::{GroupEntry, GroupShard};
 use crate::shard::{Decision, DecisionContext, RequestId};
@@ -54,7 +54,7 @@ impl GroupShard {
         id: RequestId,
     ) -> Decision<GroupShard> {
         let update = request.check().and_then(|()| self.streams_update(context, request));
-        change(update, id, |update| update.decide(request), GroupAnswer::StreamsGroupHeartbeat)
+        change(update, id, |update| update.decide(request), GroupResponse::StreamsGroupHeartbeat)
     }
 
     /// A timer of a streams group fired.

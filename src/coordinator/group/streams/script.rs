@@ -13,7 +13,7 @@ use super::messages::{DescribeStreamsGroup, StreamsGroupHeartbeat};
 use super::record::{InternalTopicValue, SubtopologyValue, TopologyValue};
 use super::tasks::{TaskId, Tasks};
 use crate::group::record::GroupRecord;
-use crate::group::table::{GroupAnswer, GroupRequest};
+use crate::group::table::{GroupRequest, GroupResponse};
 use crate::script_lines::{ScriptLine, duration};
 
 fn internal(name: &str) -> Vec<InternalTopicValue> {
@@ -132,9 +132,9 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
 }
 
 /// The answer of a streams group; `None` for others.
-pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
-    Some(match answer {
-        GroupAnswer::StreamsGroupHeartbeat(Ok(alive)) => {
+pub fn show_response(response: &GroupResponse) -> Option<String> {
+    Some(match response {
+        GroupResponse::StreamsGroupHeartbeat(Ok(alive)) => {
             let mut text = format!("alive {} epoch={}", alive.member_id, alive.epoch);
             text.push_str(&alive.tasks.as_ref().map_or_else(String::new, show));
             for (status, detail) in &alive.statuses {
@@ -145,8 +145,8 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
             }
             text
         }
-        GroupAnswer::StreamsGroupHeartbeat(Err(refused)) => format!("stream {}: {}", refused.code, refused.message),
-        GroupAnswer::DescribeStreamsGroup(Ok(group)) => {
+        GroupResponse::StreamsGroupHeartbeat(Err(refused)) => format!("stream {}: {}", refused.code, refused.message),
+        GroupResponse::DescribeStreamsGroup(Ok(group)) => {
             let mut text =
                 format!("described {} epochs={}/{}", group.state.name(), group.epoch, group.assignment_epoch);
             for member in &group.members {
@@ -156,7 +156,7 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
             }
             text
         }
-        GroupAnswer::DescribeStreamsGroup(Err(refused)) => format!("describe-streams {}", refused.code),
+        GroupResponse::DescribeStreamsGroup(Err(refused)) => format!("describe-streams {}", refused.code),
         _ => return None,
     })
 }

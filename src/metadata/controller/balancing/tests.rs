@@ -92,9 +92,9 @@ impl MadeUpCluster {
 
     fn decide<R: ControllerRequest>(&mut self, request: R) -> R::Answer {
         let mut round = Round::new(self.image.clone(), Rules::plain());
-        let answer = request.decide(&mut round);
+        let response = request.decide(&mut round);
         self.image = round.image().clone();
-        answer
+        response
     }
 
     fn order(&mut self, key: &str, value: &str) {

@@ -18,10 +18,10 @@ fn cluster() -> ClusterImage {
 
 fn decide(image: &mut ClusterImage, request: JobRequest) -> Result<u32, ErrorCode> {
     let mut round = Round::new(image.clone(), Rules::plain());
-    let answer = ChangeJobs { request, now_ms: 9 }.decide(&mut round);
+    let response = ChangeJobs { request, now_ms: 9 }.decide(&mut round);
     image.absorb(round.records());
     assert_eq!(ClusterImage::decode_snapshot(&image.encode_snapshot()).unwrap().orders, image.orders);
-    answer.map_err(|error| error.code)
+    response.map_err(|error| error.code)
 }
 
 fn job(action: JobAction, salt: u128, ends: &[(Offset, LeaderEpoch)]) -> JobRequest {

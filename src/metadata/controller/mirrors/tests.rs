@@ -28,10 +28,10 @@ impl MirroringCluster {
 
     fn change(&mut self, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
         let mut round = Round::new(self.0.clone(), Rules::plain());
-        let answer =
+        let response =
             ChangeMirror { mirror: "m".into(), change, fresh_id: KafkaUuid(9000), now_ms: 0 }.decide(&mut round);
         self.0.absorb(round.records());
-        answer
+        response
     }
 
     fn command_stop(&mut self, is_forced: bool) {

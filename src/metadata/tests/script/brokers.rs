@@ -5,7 +5,7 @@ use crate::controller::directories::AssignDirectories;
 use crate::controller::heartbeats::BrokerHeartbeat;
 use crate::controller::isr::AlterPartitions;
 use crate::{
-    AlterPartition, AlteredPartition, DirectoryAssignment, Heartbeat, HeartbeatAnswer, PartitionRegistration,
+    AlterPartition, AlteredPartition, DirectoryAssignment, Heartbeat, HeartbeatReply, PartitionRegistration,
     Registration, incarnation_under,
 };
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
@@ -66,8 +66,8 @@ impl Runner {
         };
         self.sessions.note_heartbeat(&self.image, &heartbeat, None, self.now);
         let sessions = self.sessions.clone();
-        self.decide(BrokerHeartbeat { heartbeat, sessions }, |answer| match answer {
-            Ok(HeartbeatAnswer { caught_up, fenced, shut_down }) => {
+        self.decide(BrokerHeartbeat { heartbeat, sessions }, |response| match response {
+            Ok(HeartbeatReply { caught_up, fenced, shut_down }) => {
                 let said = [(caught_up, "caught-up"), (fenced, "fenced"), (shut_down, "may-stop")];
                 said.iter().filter(|(is, _)| *is).map(|(_, word)| *word).collect::<Vec<_>>().join(" ")
             }
@@ -94,7 +94,7 @@ impl Runner {
             recovering: words.has("recovering"),
         };
         let epoch = words.number("epoch", self.epoch_of(sender));
-        self.decide(AlterPartitions { sender, epoch, changes: vec![change] }, |answer| match answer {
+        self.decide(AlterPartitions { sender, epoch, changes: vec![change] }, |response| match response {
             Ok(altered) => match &altered[0] {
                 Ok(AlteredPartition { leader, leader_epoch, isr, recovering, partition_epoch }) => {
                     let leader = list(leader.as_slice());
@@ -115,7 +115,7 @@ impl Runner {
         let directory = directory_id(words.value("in").unwrap());
         let assignments = vec![DirectoryAssignment { topic, index, directory }];
         let epoch = self.epoch_of(broker);
-        self.decide(AssignDirectories { broker, epoch, assignments }, |answer| match answer {
+        self.decide(AssignDirectories { broker, epoch, assignments }, |response| match response {
             Ok(outcomes) => outcomes[0].map_or_else(|code| code.to_string(), |()| "ok".into()),
             Err(refused) => refused.to_string(),
         });

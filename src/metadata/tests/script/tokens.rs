@@ -8,8 +8,8 @@ use crate::controller::tokens::{ChangeDelegationToken, CreateDelegationToken, Sw
 use ottla_base::error::ApiError;
 
 /// These errors have no message.
-fn told<T: Debug>(answer: Result<T, ApiError>) -> String {
-    answer.map_or_else(|why| why.code.to_string(), |answer| format!("ok {answer:?}"))
+fn told<T: Debug>(response: Result<T, ApiError>) -> String {
+    response.map_or_else(|why| why.code.to_string(), |response| format!("ok {response:?}"))
 }
 
 impl Runner {
@@ -37,6 +37,6 @@ impl Runner {
             _ => return self.decide(SweepDelegationTokens { now_ms }, |swept| format!("{swept:?}")),
         };
         let request = ChangeDelegationToken { id, requester, change, now_ms };
-        self.decide(request, |answer| told(answer.map(|ms| ms / HOUR_MS)));
+        self.decide(request, |response| told(response.map(|ms| ms / HOUR_MS)));
     }
 }

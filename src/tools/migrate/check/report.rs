@@ -86,8 +86,8 @@ impl MoveReport {
     }
 
     /// The answer to a question that only the check asks; its error becomes a finding.
-    pub(super) fn told<T>(&mut self, what: &str, answer: Result<T, ClientError>) -> Option<T> {
-        answer.map_err(|error| self.find_at(UNCHECKED, what, error.code())).ok()
+    pub(super) fn told<T>(&mut self, what: &str, response: Result<T, ClientError>) -> Option<T> {
+        response.map_err(|error| self.find_at(UNCHECKED, what, error.code())).ok()
     }
 
     fn count(&self, level: FindingLevel) -> usize {

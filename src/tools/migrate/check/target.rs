@@ -56,8 +56,8 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
 
 /// `None` unless the cluster is Ottla, and says which it encrypts.
 async fn encrypted_topics(client: &KafkaClient) -> Option<Vec<String>> {
-    let answers = client.keys().await.ok()?.answers;
-    Some(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
+    let responses = client.keys().await.ok()?.answers;
+    Some(responses.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
 }
 
 async fn topic_ids(client: &KafkaClient) -> Result<TopicIds, ClientError> {

@@ -14,9 +14,9 @@ use ottla_web::WebError;
 /// The type of a stream of [`PageUpdate`]s.
 pub(crate) const UPDATES: &str = "application/x-ndjson";
 
-pub(crate) type PageOutcome = Result<PageAnswer, PageFailure>;
+pub(crate) type PageOutcome = Result<PageResponse, PageFailure>;
 
-pub(crate) enum PageAnswer {
+pub(crate) enum PageResponse {
     Page(Box<ConsolePage>),
     /// A change is made. The browser goes to a page, which shows the notice once.
     Done {
@@ -64,15 +64,15 @@ pub(crate) struct PageUpdate {
     html: String,
 }
 
-impl PageAnswer {
+impl PageResponse {
     pub(crate) fn done(to: Link, notice: impl Into<String>) -> PageOutcome {
-        Ok(PageAnswer::Done { to, notice: notice.into() })
+        Ok(PageResponse::Done { to, notice: notice.into() })
     }
 }
 
-impl From<ConsolePage> for PageAnswer {
-    fn from(page: ConsolePage) -> PageAnswer {
-        PageAnswer::Page(Box::new(page))
+impl From<ConsolePage> for PageResponse {
+    fn from(page: ConsolePage) -> PageResponse {
+        PageResponse::Page(Box::new(page))
     }
 }
 

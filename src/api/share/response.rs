@@ -32,7 +32,7 @@ pub struct SharePartitionAnswer {
 }
 
 /// A whole answer.
-pub struct ShareFetchAnswer {
+pub struct ShareFetchReply {
     pub throttle_time_ms: i32,
     pub error: ApiError,
     /// How long records are locked.
@@ -42,7 +42,7 @@ pub struct ShareFetchAnswer {
     pub nodes: Vec<Node>,
 }
 
-impl ShareFetchAnswer {
+impl ShareFetchReply {
     /// What was acquired and acknowledged; the partitions in `named` are in it in any case. The times say how long the
     /// client is throttled, and how long records are locked.
     pub fn new(
@@ -51,14 +51,14 @@ impl ShareFetchAnswer {
         acknowledged: AcknowledgedPartitions,
         shared: SharedReads,
         (throttle_time_ms, lock_ms): (i32, i32),
-    ) -> ShareFetchAnswer {
+    ) -> ShareFetchReply {
         let mut partitions: BTreeMap<TopicIdPartition, SharePartitionAnswer> =
             named.into_iter().map(|id| (id, SharePartitionAnswer::default())).collect();
         for (id, records) in shared {
-            let answer = partitions.entry(id).or_default();
+            let response = partitions.entry(id).or_default();
             match records {
-                Ok(records) => (answer.batches, answer.acquired) = (records.batches, records.acquired),
-                Err(code) => answer.error = Some(code),
+                Ok(records) => (response.batches, response.acquired) = (records.batches, records.acquired),
+                Err(code) => response.error = Some(code),
             }
         }
         for (id, outcome) in acknowledged {
@@ -66,20 +66,20 @@ impl ShareFetchAnswer {
         }
         let image = ctx.services.metadata.image();
         let mut redirects = Redirects::new(&image, &ctx.connection.listener);
-        for (id, answer) in &mut partitions {
-            answer.error.into_iter().chain(answer.acknowledge_error).for_each(|code| ctx.count_error(code));
-            if [answer.error, answer.acknowledge_error].contains(&Some(ErrorCode::NotLeaderOrFollower)) {
-                answer.leader = Some(redirects.leader(id.topic, id.partition).unwrap_or((BrokerId(-1), -1)));
+        for (id, response) in &mut partitions {
+            response.error.into_iter().chain(response.acknowledge_error).for_each(|code| ctx.count_error(code));
+            if [response.error, response.acknowledge_error].contains(&Some(ErrorCode::NotLeaderOrFollower)) {
+                response.leader = Some(redirects.leader(id.topic, id.partition).unwrap_or((BrokerId(-1), -1)));
             }
         }
         let partitions = partitions.into_iter().collect();
         let nodes = redirects.nodes();
-        ShareFetchAnswer { throttle_time_ms, error: ErrorCode::None.into(), lock_ms, partitions, nodes }
+        ShareFetchReply { throttle_time_ms, error: ErrorCode::None.into(), lock_ms, partitions, nodes }
     }
 
     /// An answer without records.
-    pub fn refused(error: ApiError) -> ShareFetchAnswer {
-        ShareFetchAnswer { throttle_time_ms: 0, error, lock_ms: 0, partitions: Vec::new(), nodes: Vec::new() }
+    pub fn refused(error: ApiError) -> ShareFetchReply {
+        ShareFetchReply { throttle_time_ms: 0, error, lock_ms: 0, partitions: Vec::new(), nodes: Vec::new() }
     }
 
     pub fn encode(self) -> Body {
@@ -102,8 +102,8 @@ impl ShareFetchAnswer {
         body.current.put_i32(self.lock_ms);
         let mut partitions = self.partitions.into_iter().peekable();
         let mut topics = Vec::new();
-        while let Some((id, answer)) = partitions.next() {
-            let mut topic = vec![(id, answer)];
+        while let Some((id, response)) = partitions.next() {
+            let mut topic = vec![(id, response)];
             while let Some(next) = partitions.next_if(|(next, _)| next.topic == id.topic) {
                 topic.push(next);
             }
@@ -113,8 +113,8 @@ impl ShareFetchAnswer {
         for topic in topics {
             body.current.put_u128(topic[0].0.topic.0);
             body.count(topic.len());
-            for (id, answer) in topic {
-                put_partition(&mut body, id, answer);
+            for (id, response) in topic {
+                put_partition(&mut body, id, response);
             }
             body.tags();
         }
@@ -124,20 +124,20 @@ impl ShareFetchAnswer {
     }
 }
 
-fn put_partition(body: &mut BodyWriter, id: TopicIdPartition, answer: SharePartitionAnswer) {
+fn put_partition(body: &mut BodyWriter, id: TopicIdPartition, response: SharePartitionAnswer) {
     let code = |error: Option<ErrorCode>| error.map_or(0, ErrorCode::code);
     body.current.put_i32(id.partition);
-    body.current.put_i16(code(answer.error));
+    body.current.put_i16(code(response.error));
     body.string(None);
-    body.current.put_i16(code(answer.acknowledge_error));
+    body.current.put_i16(code(response.acknowledge_error));
     body.string(None);
-    let (leader, epoch) = answer.leader.map_or((0, 0), |(leader, epoch)| (leader.0, epoch));
+    let (leader, epoch) = response.leader.map_or((0, 0), |(leader, epoch)| (leader.0, epoch));
     body.current.put_i32(leader);
     body.current.put_i32(epoch);
     body.tags();
-    body.records(answer.batches);
-    body.count(answer.acquired.len());
-    for range in answer.acquired {
+    body.records(response.batches);
+    body.count(response.acquired.len());
+    for range in response.acquired {
         body.current.put_i64(range.first);
         body.current.put_i64(range.last);
         body.current.put_i16(range.count);
@@ -174,7 +174,7 @@ mod tests {
             leader: Some((BrokerId(3), 4)),
             ..SharePartitionAnswer::default()
         };
-        let answer = ShareFetchAnswer {
+        let response = ShareFetchReply {
             throttle_time_ms: 8,
             error: ApiError::new(ErrorCode::InvalidRequest, "no"),
             lock_ms: 30_000,
@@ -205,6 +205,6 @@ mod tests {
             ]);
         let mut bytes = BytesMut::new();
         expected.encode(&mut bytes, 1).unwrap();
-        assert_eq!(answer.encode().to_bytes(), bytes.freeze());
+        assert_eq!(response.encode().to_bytes(), bytes.freeze());
     }
 }

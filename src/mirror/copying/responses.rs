@@ -26,7 +26,7 @@ use ottla_partitions::{Divergence, FetchPosition, FollowerError, missing_offsets
 use ottla_records::old_formats;
 
 /// A batch counts as damaged at the source when so many answers in a row have begun with it.
-const DAMAGED_ANSWERS: u32 = 3;
+const DAMAGED_RESPONSES: u32 = 3;
 /// A leader epoch does not follow a batch that is further ahead: no checksum covers that field, and epochs never fall.
 const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
 /// How long a partition waits for its last batch to be committed, so that it can be compared.
@@ -45,7 +45,7 @@ pub struct RequestedPartition<'a> {
 }
 
 /// Takes the answers of one response. What waits for the disk or for another request is done for all at the end.
-pub struct AnswerRound<'a> {
+pub struct ResponseRound<'a> {
     shared: &'a CopyShared,
     client: &'a KafkaClient,
     producers: ProducerIdSpace,
@@ -58,9 +58,9 @@ pub struct AnswerRound<'a> {
     failures: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<MirrorFailure>>>,
 }
 
-impl<'a> AnswerRound<'a> {
-    pub fn new(shared: &'a CopyShared, client: &'a KafkaClient) -> AnswerRound<'a> {
-        AnswerRound {
+impl<'a> ResponseRound<'a> {
+    pub fn new(shared: &'a CopyShared, client: &'a KafkaClient) -> ResponseRound<'a> {
+        ResponseRound {
             shared,
             client,
             producers: ProducerIdSpace::of(&shared.link.parts.metadata.image()),
@@ -105,18 +105,18 @@ impl<'a> AnswerRound<'a> {
     }
 
     /// True if the log has grown.
-    pub async fn take(&mut self, requested: &'a RequestedPartition<'a>, answer: PartitionData) -> bool {
-        let parting = &answer.diverging_epoch;
+    pub async fn take(&mut self, requested: &'a RequestedPartition<'a>, response: PartitionData) -> bool {
+        let parting = &response.diverging_epoch;
         let is_verified = requested.item.progress.lock().verified_in.is_some();
         if requested.at.from == 0 && !requested.item.progress.lock().has_begun() {
             requested.item.progress.lock().is_first_copy = true;
         }
-        match ErrorCode::from_code(answer.error_code) {
+        match ErrorCode::from_code(response.error_code) {
             ErrorCode::None if parting.epoch >= 0 && parting.end_offset >= 0 => {
                 self.diverged.push((requested, Divergence { epoch: parting.epoch, end_offset: parting.end_offset }));
             }
             ErrorCode::None if !is_verified => {}
-            ErrorCode::None => match self.append(requested, answer).await {
+            ErrorCode::None => match self.append(requested, response).await {
                 Ok(has_grown) => return has_grown,
                 Err(why) => self.shared.retry(requested.item, why),
             },
@@ -152,10 +152,10 @@ impl<'a> AnswerRound<'a> {
         }
     }
 
-    async fn append(&mut self, requested: &'a RequestedPartition<'a>, answer: PartitionData) -> Result<bool, String> {
+    async fn append(&mut self, requested: &'a RequestedPartition<'a>, response: PartitionData) -> Result<bool, String> {
         let link = &self.shared.link;
         let RequestedPartition { item, at, .. } = requested;
-        let sent = answer.records.unwrap_or_default();
+        let sent = response.records.unwrap_or_default();
         let now_ms = link.env().wall_ms();
         if !sent.is_empty() && item.is_halted(&link.parts.metadata.image()) {
             return Ok(false);
@@ -167,7 +167,7 @@ impl<'a> AnswerRound<'a> {
                 _ => return Err(self.damaged(requested, &why.to_string())),
             },
         };
-        if let Some(offset) = hidden(requested, (&batches, answer.high_watermark), now_ms) {
+        if let Some(offset) = hidden(requested, (&batches, response.high_watermark), now_ms) {
             let why = format!(
                 "Tombstones and transaction markers may be missing from the copy. The mirror lagged for longer than \
                  delete.retention.ms, and compaction at the source removed offset {offset} before it was copied. Use \
@@ -193,7 +193,7 @@ impl<'a> AnswerRound<'a> {
                 return Err(format!("writing to this broker's disk failed with {}", code.name()));
             }
         };
-        item.progress.lock().note_answer(answer.high_watermark, end, (link.env().now(), now_ms));
+        item.progress.lock().note_response(response.high_watermark, end, (link.env().now(), now_ms));
         if end == at.from
             && let Some(Ok((first, _))) = ottla_records::batches(batches.clone()).next()
         {
@@ -207,8 +207,8 @@ impl<'a> AnswerRound<'a> {
             // What was accepted is over, and does not cover a later loss.
             self.failures.entry(item.partition.topic_id()).or_default().insert(item.partition.index(), None);
         }
-        if answer.log_start_offset.min(at.high_watermark) > at.log_start {
-            self.later_starts.push((item, answer.log_start_offset));
+        if response.log_start_offset.min(at.high_watermark) > at.log_start {
+            self.later_starts.push((item, response.log_start_offset));
         }
         Ok(end > at.from)
     }
@@ -346,7 +346,7 @@ impl<'a> AnswerRound<'a> {
         let why = format!("Cannot store the source's batch at offset {}: {why}", requested.at.from);
         let mut progress = requested.item.progress.lock();
         progress.damaged += 1;
-        if progress.damaged < DAMAGED_ANSWERS {
+        if progress.damaged < DAMAGED_RESPONSES {
             return why;
         }
         drop(progress);
