@@ -87,7 +87,7 @@ pub(super) fn with_options_last(mut words: Vec<OsString>, tree: impl FnOnce() ->
         let mut depth = 0;
         while let Some(next) = words.get(end + depth).and_then(|word| command.find_subcommand(word)) {
             command = next;
-            depth = depth + 1;
+            depth += 1;
         }
         words[1..end + depth].rotate_right(depth);
     }

@@ -89,7 +89,7 @@ impl ScriptedCluster {
                 let mut code = unless_leader(ErrorCode::NotLeaderOrFollower).max(self.refusal);
                 if self.producers_to_forget > 0 {
                     code = ErrorCode::UnknownProducerId.code();
-                    self.producers_to_forget = self.producers_to_forget - 1;
+                    self.producers_to_forget -= 1;
                 }
                 self.produce(code, &ProduceRequest::decode(&mut body, version).unwrap())?.encode(&mut out, version)
             }

@@ -193,7 +193,7 @@ impl TierManifest {
                 ));
             }
             log.end = run.to;
-            log.bytes = log.bytes + u64::from(run.bytes);
+            log.bytes += u64::from(run.bytes);
         }
         log.runs = Arc::new([&log.runs[..], runs].concat());
         Ok(())

@@ -166,7 +166,7 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
         body.write(&record)?;
         last_delta = offset_delta;
         max_timestamp = max_timestamp.max(timestamp);
-        records_count = records_count + 1;
+        records_count += 1;
     }
     let (first_offset, base_timestamp) = first.ok_or(BatchError::Record("compressed message has no inner messages"))?;
     let base_offset = if outer.magic == 0 { first_offset } else { outer.offset.saturating_sub(i64::from(last_delta)) };

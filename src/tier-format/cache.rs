@@ -152,7 +152,7 @@ impl RunCache {
                     break;
                 }
                 next = header.next_offset();
-                bytes = bytes + batch.len();
+                bytes += batch.len();
                 found.batches.push(batch.clone());
             }
             let overlaps = |it: &&AbortedRange| from < next && it.first_offset < next && it.last_offset >= from;

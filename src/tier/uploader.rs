@@ -155,7 +155,7 @@ impl Uploader {
                 let (writer, uploads) = self.fill(parts, image, jobs, pack_bytes).await;
                 if !uploads.is_empty() {
                     self.sent = Some((now, writer.bytes()));
-                    packs = packs + 1;
+                    packs += 1;
                     let shipment = Shipment::begin(parts, image, writer, &self.keys).await;
                     outcome = shipment.map(|it| under_way.push_back((it, uploads)));
                 }

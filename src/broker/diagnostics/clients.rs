@@ -146,7 +146,7 @@ impl RegisteredClient {
 
     pub fn requested(&self, api_key: i16, version: i16, at: Instant) {
         let mut activity = self.entry.activity.lock();
-        activity.requests = activity.requests + 1;
+        activity.requests += 1;
         activity.last_request = Some(at);
         activity.apis.insert((api_key, version));
     }
@@ -156,7 +156,7 @@ impl RegisteredClient {
         let mut activity = self.entry.activity.lock();
         activity.written_bytes += bytes as u64;
         if let Some(traffic) = self.traffic(&mut activity, topic) {
-            traffic.written_bytes = traffic.written_bytes + bytes as u64;
+            traffic.written_bytes += bytes as u64;
             traffic.last_write = Some(at);
         }
     }

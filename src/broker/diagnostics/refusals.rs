@@ -107,7 +107,7 @@ impl Refusals {
             let mut table = self.table.lock();
             match table.rows.get_mut(&place) {
                 Some(row) => {
-                    row.refused.count = row.refused.count + 1;
+                    row.refused.count += 1;
                     row.refused.last_ms = now_ms;
                     if (0..EXPLANATION_LIFE_MS).contains(&(now_ms - row.explained_ms)) || !is_admitted() {
                         return;

@@ -162,8 +162,8 @@ impl ShareFetch {
             };
             if let (Ok(hosted), Ok(read)) = (hosted, &read) {
                 count_share_fetch(&hosted.partition, read.bytes() as u64, read.count().unsigned_abs());
-                records = records + read.count();
-                bytes = bytes + read.bytes();
+                records += read.count();
+                bytes += read.bytes();
             }
             if read.as_ref().map_or(true, |read| !read.acquired.is_empty()) {
                 shared.push((*id, read));

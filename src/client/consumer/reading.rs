@@ -276,7 +276,7 @@ impl TakenRecords {
                 return ControlFlow::Break(offset);
             }
             self.taken_bytes = Some(bytes);
-            self.held_bytes = self.held_bytes + held_bytes;
+            self.held_bytes += held_bytes;
             self.records.push(record);
             ControlFlow::Continue(())
         })

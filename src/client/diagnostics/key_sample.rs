@@ -103,7 +103,7 @@ impl KeyCounts {
                 break;
             }
             next = header.next_offset().clamp(next, end);
-            decoded_bytes = decoded_bytes + bytes;
+            decoded_bytes += bytes;
         }
         for (key, seen) in keys.into_iter().filter(|_| next > start) {
             let tally = self.0.entry(key).or_default();

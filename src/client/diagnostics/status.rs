@@ -90,8 +90,8 @@ fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSur
     let (internal, of_users): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.is_internal);
     for topic in of_users.into_iter().chain(internal) {
         if !topic.is_internal {
-            survey.topics = survey.topics + 1;
-            survey.partitions = survey.partitions + topic.partitions.len();
+            survey.topics += 1;
+            survey.partitions += topic.partitions.len();
         }
         for partition in &topic.partitions {
             for replica in &partition.replicas {

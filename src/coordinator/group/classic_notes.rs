@@ -81,8 +81,8 @@ impl ClassicGroup {
             let before = self.assigned(&member.assignment)?;
             let next = self.assigned(&next.get(member_id).cloned().unwrap_or_default())?;
             moved += next.difference(&before).count();
-            all_before = all_before + before.len();
-            all_next = all_next + next.len();
+            all_before += before.len();
+            all_next += next.len();
         }
         Some((moved, all_before != all_next))
     }

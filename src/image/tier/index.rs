@@ -102,8 +102,8 @@ impl IndexedSpan {
     /// Adds the run that follows it.
     pub fn push(&mut self, run: &Run) {
         self.to = run.to;
-        self.bytes = self.bytes + u64::from(run.bytes);
-        self.runs = self.runs + 1;
+        self.bytes += u64::from(run.bytes);
+        self.runs += 1;
         self.max_timestamp = self.max_timestamp.max(run.max_timestamp);
         self.note_epoch(run.epoch, run.from);
     }
@@ -111,8 +111,8 @@ impl IndexedSpan {
     /// Both spans as one.
     pub fn joined(mut self, next: &IndexedSpan) -> IndexedSpan {
         self.to = next.to;
-        self.bytes = self.bytes + next.bytes;
-        self.runs = self.runs + next.runs;
+        self.bytes += next.bytes;
+        self.runs += next.runs;
         self.last_index = next.last_index;
         self.max_timestamp = self.max_timestamp.max(next.max_timestamp);
         next.epochs.iter().for_each(|(epoch, from)| self.note_epoch(*epoch, *from));

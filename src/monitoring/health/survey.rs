@@ -24,8 +24,8 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
     let topics = |internal| image.topics.iter().filter(move |it| internal_topics::is_internal(&it.name) == internal);
     for topic in topics(false).chain(topics(true)) {
         if !internal_topics::is_internal(&topic.name) {
-            survey.topics = survey.topics + 1;
-            survey.partitions = survey.partitions + topic.partitions.len();
+            survey.topics += 1;
+            survey.partitions += topic.partitions.len();
         }
         let min_isr = min_isr_of(image, &topic.name, default_min_isr);
         for (index, partition) in (0..).zip(&topic.partitions) {

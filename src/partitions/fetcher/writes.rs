@@ -100,7 +100,7 @@ impl FollowerWrites {
         let mut by_directory: BTreeMap<KafkaUuid, Vec<FollowerWrite>> = BTreeMap::new();
         for write in writes {
             let (count, kind) = self.partitions.entry(write.partition.id()).or_insert((0, write.kind));
-            *count = *count + 1;
+            *count += 1;
             *kind = write.kind;
             by_directory.entry(write.partition.directory().unwrap_or_default()).or_default().push(write);
         }

@@ -152,8 +152,8 @@ impl BatchRead<'_, '_> {
             if bytes > 0 && (is_full || self.may_end(self.bytes + bytes, next)) {
                 return (index, reads);
             }
-            bytes = bytes + next.bytes();
-            reads = reads + needed;
+            bytes += next.bytes();
+            reads += needed;
             last = next.place();
         }
         (located.len(), reads)

@@ -40,8 +40,8 @@ impl BlockRow {
         let mut count = 0;
         let mut bytes = 0;
         let is_joined = move |before: &SealedBlock, _: &SealedBlock| {
-            count = count + 1;
-            bytes = bytes + u64::from(before.place.length);
+            count += 1;
+            bytes += u64::from(before.place.length);
             let is_joined = may_pack && count < PACKED_BLOCKS_MAX && bytes < PACKED_BYTES_MAX;
             (count, bytes) = if is_joined { (count, bytes) } else { (0, 0) };
             is_joined

@@ -58,7 +58,7 @@ impl PartitionLog {
                 continue;
             };
             before.next_offset = chunk.next_offset;
-            before.bytes = before.bytes + chunk.bytes;
+            before.bytes += chunk.bytes;
             before.max_timestamp = before.max_timestamp.max(chunk.max_timestamp);
             write.delete(Family::State, keys::numbered(RowKind::Chunk, self.number, chunk.base_offset));
             changed.push(kept.len() - 1);

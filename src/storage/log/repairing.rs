@@ -179,7 +179,7 @@ impl LogSnapshot {
             is_contiguous &= header.base_offset <= next.max(live.start);
             is_whole &= i64::from(header.records_count) == header.next_offset() - header.base_offset;
             next = header.next_offset();
-            bytes = bytes + batch.len() as u64;
+            bytes += batch.len() as u64;
             envelope_bytes += if header.is_control() { 0 } else { ENVELOPE_BYTES as u64 };
         }
         let Some(cleaned_to) = self.cleaned_to else {

@@ -130,7 +130,7 @@ impl InputLines {
                 return None;
             }
         };
-        self.number = self.number + 1;
+        self.number += 1;
         self.searched = 0;
         Some(line)
     }

@@ -94,7 +94,7 @@ impl LetterSurvey {
             }
             let first = || CauseCount { letters: 0, last_ms, error: Some(error.to_owned()) };
             let count = self.causes.entry(cause).or_insert_with(first);
-            count.letters = count.letters + 1;
+            count.letters += 1;
             count.last_ms = count.last_ms.max(last_ms);
             count.error.take_if(|known| known != error);
         }

@@ -110,8 +110,8 @@ impl LiveView {
                 let left = scan.windows.left();
                 let columns = &scan.sieve.columns;
                 let skipped = offset_count(&left);
-                self.shown = self.shown + rows.len();
-                self.skipped = self.skipped + skipped;
+                self.shown += rows.len();
+                self.skipped += skipped;
                 let new = html! {
                     (record_rows(&self.visit, columns, &rows))
                     @if skipped > 0 {

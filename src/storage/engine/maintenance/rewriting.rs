@@ -96,8 +96,8 @@ fn count(work: &Work<'_>, files: &[FileNumber]) -> Result<(BTreeMap<LogNumber, L
             let log = logs.entry(log_of_id(listed.start)).or_default();
             let bytes = row.live_bytes();
             log.ranges.extend((log.ranges.last() != Some(listed)).then(|| listed.clone()));
-            log.bytes = log.bytes + bytes;
-            live = live + bytes;
+            log.bytes += bytes;
+            live += bytes;
         })?;
         counted.file(work, *file)?.live = live;
     }

@@ -131,7 +131,7 @@ impl SealingWindow {
         for share in self.files.values().flat_map(|file| file.shares.iter().filter(|it| is_wanted(file, it.log()))) {
             let (ids, bytes) = logs.entry(share.log()).or_insert((share.ids.clone(), 0));
             *ids = ids.start.min(share.ids.start)..ids.end.max(share.ids.end);
-            *bytes = *bytes + share.bytes;
+            *bytes += share.bytes;
         }
         logs
     }

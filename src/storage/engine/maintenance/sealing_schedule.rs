@@ -73,7 +73,7 @@ impl SealingSchedule {
             let oldest = work.store.values.backlog().0;
             self.has_remainder = oldest.is_some_and(|it| work.burst_ended().is_none_or(|ended| it.begun < ended));
             work.class = class;
-            windows = windows + 1;
+            windows += 1;
             // Sealing in place is quick, and catches up with what has arrived during a slow rewrite.
             if windows == WINDOWS_MAX || trigger != SealingTrigger::Closed || !work.is_saturated() {
                 break;

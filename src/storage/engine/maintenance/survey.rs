@@ -93,8 +93,8 @@ pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holding
                 count += 1;
             }
             if let Some(share) = shares.last_mut() {
-                share.runs = share.runs + u64::from(share.end != at);
-                share.bytes = share.bytes + row.bytes();
+                share.runs += u64::from(share.end != at);
+                share.bytes += row.bytes();
                 share.ids.end = id + 1;
                 share.end = at + row.bytes();
                 share.is_framed &= row.frame().is_some();
@@ -105,7 +105,7 @@ pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holding
             && let Some((file, shares)) = found.shares.pop_last()
         {
             found.shares_end = file;
-            count = count - shares.len();
+            count -= shares.len();
         }
         work.end_step().await?;
     }

@@ -75,7 +75,7 @@ impl LogSnapshot {
         for (count, chunk) in self.chunks.iter().rev().filter(|chunk| chunk.base_offset < offset).enumerate() {
             // The first chunk may begin just before the offset.
             start = chunk.base_offset;
-            bytes = bytes + if count == 0 { 0 } else { chunk.bytes };
+            bytes += if count == 0 { 0 } else { chunk.bytes };
             if bytes >= SEARCH_BYTES {
                 break;
             }
