@@ -1,6 +1,7 @@
 """Expired locks, redeliveries and failed dead-letter writes are counted and diagnosed; share fetches are traffic."""
 
 import json
+import re
 import shlex
 import time
 from collections.abc import Iterator
@@ -13,8 +14,8 @@ from confluent_kafka import AcknowledgeType, ShareConsumer
 from confluent_kafka.admin import NewTopic
 
 from harness import admin_requests
-from harness.gauges import metrics
 from harness.site_groups import append
+from harness.volume import ask
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -186,8 +187,10 @@ def test_dead_letters_without_a_leader(work: Path) -> None:
 def test_share_fetches_count_in_bytes_out(site: Site) -> None:
     with worker(site, 100) as consumer:
         finish(consumer, 100, AcknowledgeType.ACCEPT)
-        series = metrics(site.node())
-        sent = series["kafka_server_brokertopicmetrics_bytesout_total"]
+        # The sum of all series would also include the broker's total.
+        found = re.search(r'bytesout_total\{topic="jobs"\} (\S+)', ask(site.node(), "/metrics"))
+        assert found
+        sent = float(found[1])
         assert sent >= 100 * len("job-00")
         clients = json.loads(site.ottla("clients", "--client-id", "worker", "--json"))["clients"]
         assert sum(client["read_bytes"] for client in clients) == sent

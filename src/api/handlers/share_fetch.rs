@@ -72,9 +72,6 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     Reply::Later(Box::pin(async move {
         let (acknowledged, acquired) = tokio::join!(acknowledged, acquire(&ctx, &fetch, &targets));
         let bytes = acquired.bytes();
-        if let Some(client) = ctx.registered().filter(|_| bytes > 0) {
-            client.received(bytes);
-        }
         let AcquiredRecords { shared, deferred, memory } = acquired;
         if is_final {
             ctx.services.share_groups.end_session(&member);
