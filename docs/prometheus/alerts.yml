@@ -201,7 +201,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Log compaction failed on node {{ $labels.instance }}'
-          description: 'Log compaction failed. The broker''s log names the partition and the cause; compaction is retried after a restart.'
+          description: 'Log compaction failed. The broker''s log names the partition and the cause; compaction is retried within 10 minutes.'
       - alert: OttlaUnclaimedLogs
         expr: 'ottla_unclaimed_partitions{job=~"ottla.*"} > 0'
         for: 10m

@@ -196,7 +196,7 @@ const ALERTS: &[Alert<&str>] = &[
         query: "kafka_log_logcleanermanager_uncleanable_partitions_count{JOB} > 0",
         summary: "Log compaction failed on node <instance>",
         description: "Log compaction failed. The broker's log names the partition and the cause; compaction is retried \
-            after a restart" },
+            within 10 minutes" },
     Alert { name: "OttlaUnclaimedLogs", lasts: "10m", severity: "warning",
         query: "ottla_unclaimed_partitions{JOB} > 0",
         summary: "Node <instance> has partitions that are not in the cluster metadata",
