@@ -42,7 +42,7 @@ fn what_is_forwarded_to_a_controller_that_hosts_nothing_is_answered() {
     assert_eq!(response.error_code, code::NONE);
     let mut reply = response.response_data.expect("an answer inside");
     // Correlation id and no tags: the header.
-    answer.advance(5);
+    reply.advance(5);
     let reply = CreateTopicsResponse::decode(&mut reply, 7).expect("of its shape");
     // There is no broker to put a replica on: decided, not timed out.
     assert_eq!(reply.topics[0].error_code, code::INVALID_REPLICATION_FACTOR, "{:?}", reply.topics[0].error_message);

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::PartitionIndex;
 
 /// The list of the brokers that give up their replicas. The controller takes out a broker that is unregistered.
@@ -36,7 +36,7 @@ pub struct BalancingRequest {
     pub moves_named: usize,
 }
 
-impl Inquiry for BalancingRequest {
+impl AdminRequest for BalancingRequest {
     const NAME: &'static str = "balancing";
     type Answer = BalancingReport;
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 
 /// Asks for the clients of a node that have all that is given: with Describe on the cluster among all clients, else
 /// among those of the asker's own principal.
@@ -21,7 +21,7 @@ pub struct ClientsRequest {
     pub topics_max: Option<usize>,
 }
 
-impl Inquiry for ClientsRequest {
+impl AdminRequest for ClientsRequest {
     const NAME: &'static str = "clients";
     type Answer = NodeClients;
 }

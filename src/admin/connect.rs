@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::counted;
 
@@ -19,7 +19,7 @@ pub const HIDDEN: &str = "[hidden]";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListConnectClusters {}
 
-impl Inquiry for ListConnectClusters {
+impl AdminRequest for ListConnectClusters {
     const NAME: &'static str = "connect-clusters";
     type Answer = Vec<String>;
 }
@@ -30,7 +30,7 @@ pub struct ListConnectors {
     pub cluster: Option<String>,
 }
 
-impl Inquiry for ListConnectors {
+impl AdminRequest for ListConnectors {
     const NAME: &'static str = "connectors";
     type Answer = ConnectorList;
 }
@@ -43,7 +43,7 @@ pub struct DescribeConnector {
     pub name: String,
 }
 
-impl Inquiry for DescribeConnector {
+impl AdminRequest for DescribeConnector {
     const NAME: &'static str = "connector";
     type Answer = ConnectorDetails;
 }
@@ -57,7 +57,7 @@ pub struct ChangeConnector {
     pub action: ConnectorAction,
 }
 
-impl Inquiry for ChangeConnector {
+impl AdminRequest for ChangeConnector {
     const NAME: &'static str = "connector-change";
     type Answer = ConnectorChange;
 }

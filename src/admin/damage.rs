@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 /// Tells the leader of a partition to skip the records that no replica can provide. Requires Alter on the cluster and
@@ -16,7 +16,7 @@ pub struct SkipDamaged {
     pub is_forced: bool,
 }
 
-impl Inquiry for SkipDamaged {
+impl AdminRequest for SkipDamaged {
     const NAME: &'static str = "skip-damaged";
     /// The first and the last offset of each range that was skipped.
     type Answer = Vec<(Offset, Offset)>;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 
 /// How long expired locks and redeliveries are reported.
 pub const RECENT_DELIVERIES_MS: i64 = 3_600_000;
@@ -21,7 +21,7 @@ pub struct DelaysRequest {
     pub topic: String,
 }
 
-impl Inquiry for DelaysRequest {
+impl AdminRequest for DelaysRequest {
     const NAME: &'static str = "delays";
     type Answer = Vec<DelayedPartition>;
 }
@@ -33,7 +33,7 @@ pub struct DelaySourcesRequest {
     pub target: String,
 }
 
-impl Inquiry for DelaySourcesRequest {
+impl AdminRequest for DelaySourcesRequest {
     const NAME: &'static str = "delay-sources";
     type Answer = Vec<String>;
 }
@@ -111,7 +111,7 @@ pub struct ShareRetriesRequest {
     pub group: String,
 }
 
-impl Inquiry for ShareRetriesRequest {
+impl AdminRequest for ShareRetriesRequest {
     const NAME: &'static str = "share-retries";
     type Answer = ShareRetries;
 }
@@ -123,7 +123,7 @@ pub struct ShareProblemsRequest {
     pub topic: Option<String>,
 }
 
-impl Inquiry for ShareProblemsRequest {
+impl AdminRequest for ShareProblemsRequest {
     const NAME: &'static str = "share-problems";
     type Answer = BTreeMap<String, ShareProblem>;
 }

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use crate::groups::{CoordinatedGroups, GroupOverview, LagTrend};
 
 /// The words for what needs attention in a group. A filter finds them.
@@ -32,7 +32,7 @@ pub struct GroupPageRequest {
     pub limit: usize,
 }
 
-impl Inquiry for GroupPageRequest {
+impl AdminRequest for GroupPageRequest {
     const NAME: &'static str = "group-page";
     type Answer = GroupPage;
 }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 
 /// The span in which [`GroupOverview::recent_rebalances`] are counted.
 pub const RECENT_REBALANCES_MS: i64 = 3_600_000;
@@ -19,7 +19,7 @@ pub struct ListGroupOverviews {
     pub topic: Option<String>,
 }
 
-impl Inquiry for ListGroupOverviews {
+impl AdminRequest for ListGroupOverviews {
     const NAME: &'static str = "groups";
     type Answer = CoordinatedGroups;
 }
@@ -40,7 +40,7 @@ pub struct InspectGroup {
     pub group: String,
 }
 
-impl Inquiry for InspectGroup {
+impl AdminRequest for InspectGroup {
     const NAME: &'static str = "group";
     type Answer = Option<GroupDetails>;
 }
@@ -51,7 +51,7 @@ pub struct LagHistoryRequest {
     pub group: String,
 }
 
-impl Inquiry for LagHistoryRequest {
+impl AdminRequest for LagHistoryRequest {
     const NAME: &'static str = "lag-history";
     /// Times in milliseconds since 1970, each with the lag in offsets; oldest first. Unknown lags are left out.
     type Answer = Vec<(i64, i64)>;
@@ -207,7 +207,7 @@ pub struct FindUnread {
     pub positions: Vec<(String, i32, i64)>,
 }
 
-impl Inquiry for FindUnread {
+impl AdminRequest for FindUnread {
     const NAME: &'static str = "unread";
     /// In the order of the positions; `None` for a partition that the broker does not lead.
     type Answer = Vec<Option<UnreadRecords>>;

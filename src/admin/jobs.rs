@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis};
 
 /// Most record keys in one job.
@@ -24,7 +24,7 @@ pub struct StartJob {
     pub hashes: Vec<String>,
 }
 
-impl Inquiry for StartJob {
+impl AdminRequest for StartJob {
     const NAME: &'static str = "give-order";
     /// The id of the job.
     type Answer = u32;
@@ -50,7 +50,7 @@ pub struct JobsRequest {
     pub id: Option<u32>,
 }
 
-impl Inquiry for JobsRequest {
+impl AdminRequest for JobsRequest {
     const NAME: &'static str = "orders";
     type Answer = JobList;
 }
@@ -79,7 +79,7 @@ pub struct JobPageRequest {
     pub is_for_mirror: bool,
 }
 
-impl Inquiry for JobPageRequest {
+impl AdminRequest for JobPageRequest {
     const NAME: &'static str = "order-page";
     type Answer = JobPage;
 }
@@ -153,7 +153,7 @@ pub struct LedEndsRequest {
     pub topic_id: String,
 }
 
-impl Inquiry for LedEndsRequest {
+impl AdminRequest for LedEndsRequest {
     const NAME: &'static str = "led-ends";
     type Answer = Vec<JobEnd>;
 }
@@ -162,7 +162,7 @@ impl Inquiry for LedEndsRequest {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct KeysRequest {}
 
-impl Inquiry for KeysRequest {
+impl AdminRequest for KeysRequest {
     const NAME: &'static str = "keys";
     type Answer = NodeKeys;
 }

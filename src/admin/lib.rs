@@ -44,7 +44,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// A question to one node.
-pub trait Inquiry: Serialize + DeserializeOwned + Send + Sync {
+pub trait AdminRequest: Serialize + DeserializeOwned + Send + Sync {
     /// Its name on the wire.
     const NAME: &'static str;
     type Answer: Serialize + DeserializeOwned + Send;

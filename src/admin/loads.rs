@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 /// Asks for the sums of every topic.
@@ -45,13 +45,13 @@ pub struct PartitionLoad {
     pub records_in_per_s: f64,
 }
 
-impl Inquiry for TopicLoadsRequest {
+impl AdminRequest for TopicLoadsRequest {
     const NAME: &'static str = "topic-loads";
     /// By the name of the topic.
     type Answer = Vec<(String, TopicLoad)>;
 }
 
-impl Inquiry for PartitionLoadsRequest {
+impl AdminRequest for PartitionLoadsRequest {
     const NAME: &'static str = "partition-loads";
     type Answer = Vec<PartitionLoad>;
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 /// Changes one mirror. Any broker takes it, and answers when the change is in its own metadata.
@@ -19,7 +19,7 @@ pub struct MirrorCommand {
     pub action: MirrorAction,
 }
 
-impl Inquiry for MirrorCommand {
+impl AdminRequest for MirrorCommand {
     const NAME: &'static str = "mirror-order";
     /// The topics that it concerns; for `Start` those of the source that match now, which appear here soon after.
     type Answer = Vec<String>;
@@ -81,7 +81,7 @@ pub struct TopicPatterns {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct MirrorsRequest {}
 
-impl Inquiry for MirrorsRequest {
+impl AdminRequest for MirrorsRequest {
     const NAME: &'static str = "mirrors";
     type Answer = MirrorsReport;
 }
@@ -92,7 +92,7 @@ pub struct MembershipRequest {
     pub incarnation: u128,
 }
 
-impl Inquiry for MembershipRequest {
+impl AdminRequest for MembershipRequest {
     const NAME: &'static str = "membership";
     type Answer = bool;
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{Offset, WallMillis};
 
 /// The time between two points of a history.
@@ -22,7 +22,7 @@ pub struct NodeStatusRequest {
     pub with_history: bool,
 }
 
-impl Inquiry for NodeStatusRequest {
+impl AdminRequest for NodeStatusRequest {
     const NAME: &'static str = "node-status";
     /// `None` for a client without Describe on the cluster.
     type Answer = Option<NodeReport>;
@@ -32,7 +32,7 @@ impl Inquiry for NodeStatusRequest {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct LastBackupRequest {}
 
-impl Inquiry for LastBackupRequest {
+impl AdminRequest for LastBackupRequest {
     const NAME: &'static str = "last-backup";
     type Answer = LastBackup;
 }

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 
 /// Asks for the refusals of a node: all with Describe on the cluster, else those of the asker's own principal.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct RefusalsRequest {}
 
-impl Inquiry for RefusalsRequest {
+impl AdminRequest for RefusalsRequest {
     const NAME: &'static str = "refusals";
     type Answer = NodeRefusals;
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 
 /// So many memberships without effect are named in one answer, and so many bytes of their names.
 pub const DORMANT_MAX: usize = 10_000;
@@ -31,7 +31,7 @@ pub struct RoleDetails {
     pub is_super_user: bool,
 }
 
-impl Inquiry for RolesRequest {
+impl AdminRequest for RolesRequest {
     const NAME: &'static str = "roles";
     type Answer = RoleDetails;
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
 /// Asks what a cluster has taken over from the one with this ID. It needs Describe on the cluster.
@@ -13,7 +13,7 @@ pub struct TakeoverRequest {
     pub cluster_id: String,
 }
 
-impl Inquiry for TakeoverRequest {
+impl AdminRequest for TakeoverRequest {
     const NAME: &'static str = "takeover";
     type Answer = Takeover;
 }
@@ -50,7 +50,7 @@ pub struct TakenTopic {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct CredentialsRequest {}
 
-impl Inquiry for CredentialsRequest {
+impl AdminRequest for CredentialsRequest {
     const NAME: &'static str = "credentials";
     type Answer = Vec<UserCredential>;
 }

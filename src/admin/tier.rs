@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 /// Asks for the sums of every topic, or for one topic with its partitions.
@@ -15,7 +15,7 @@ pub struct TierRequest {
     pub topic: Option<String>,
 }
 
-impl Inquiry for TierRequest {
+impl AdminRequest for TierRequest {
     const NAME: &'static str = "tier";
     type Answer = TierReport;
 }
@@ -133,7 +133,7 @@ pub struct RebuildTier {
     pub starts: bool,
 }
 
-impl Inquiry for RebuildTier {
+impl AdminRequest for RebuildTier {
     const NAME: &'static str = "rebuild-tier";
     type Answer = RebuildProgress;
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
 
 /// The most that a leader names; it prefers those that have been idle for longest.
@@ -77,12 +77,12 @@ pub struct TransactionOwner {
     pub topics: Vec<(String, Vec<PartitionIndex>)>,
 }
 
-impl Inquiry for UnstableWritesRequest {
+impl AdminRequest for UnstableWritesRequest {
     const NAME: &'static str = "unstable-writes";
     type Answer = UnstableWrites;
 }
 
-impl Inquiry for TransactionOwnersRequest {
+impl AdminRequest for TransactionOwnersRequest {
     const NAME: &'static str = "transaction-owners";
     type Answer = TransactionOwners;
 }

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inquiry;
+use crate::AdminRequest;
 use ottla_base::ids::Offset;
 
 /// Asks a broker for its version and for the feature levels in its metadata. Requires Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct UpgradeRequest {}
 
-impl Inquiry for UpgradeRequest {
+impl AdminRequest for UpgradeRequest {
     const NAME: &'static str = "upgrade";
     type Answer = UpgradeReport;
 }

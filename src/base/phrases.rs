@@ -28,7 +28,7 @@ pub fn byte_size(bytes: u64) -> String {
     let mut size = bytes as f64;
     let mut units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].as_slice();
     while size >= 1023.5 {
-        size = size / 1024.0;
+        size /= 1024.0;
         units = &units[1..];
     }
     format!("{size:.*} {}", usize::from(bytes >= 1024 && size < 99.95), units[0])

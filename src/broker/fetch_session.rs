@@ -22,7 +22,7 @@ pub use self::rounds::{FetchPlan, FetchReader, changed_streamed, stream_records}
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::sabotage;
-use ottla_partitions::{ChangeWatch, NewsList, PartitionFetch, Read, private_fields};
+use ottla_partitions::{ChangeWatch, ChangedPartitions, PartitionFetch, Read, private_fields};
 
 /// Epoch of a request that ends its session and wants none.
 const EPOCH_FINAL: i32 = -1;
@@ -70,7 +70,7 @@ pub struct FetchSession {
     /// The places of the partitions that the next round visits.
     listed: BTreeSet<u64>,
     /// The reader of the last request, and the news for it.
-    news: Option<(FetchReader, Arc<NewsList>)>,
+    news: Option<(FetchReader, Arc<ChangedPartitions>)>,
 }
 
 impl std::fmt::Debug for FetchSession {

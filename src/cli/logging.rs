@@ -29,6 +29,11 @@ const RENAMED_TARGETS: &[(&str, &str)] = &[
     ("ottla_api::order_archive", "ottla_api::job_archive"),
     ("ottla_packs", "ottla_tier_format"),
     ("ottla_bucket", "ottla_tier_store"),
+    ("ottla_storage::engine::lane", "ottla_storage::engine::write_queue"),
+    ("ottla_storage::engine::upkeep", "ottla_storage::engine::maintenance"),
+    ("ottla_partitions::upkeep", "ottla_partitions::maintenance"),
+    ("ottla_broker::facts", "ottla_broker::diagnostics"),
+    ("ottla_mirror::copying::answers", "ottla_mirror::copying::responses"),
 ];
 
 /// How long the end of the process waits for a blocked output.
@@ -134,5 +139,7 @@ mod tests {
         for directive in ["ottla_monitoring=debug", "ottla_tier_format::cache=trace", "ottla_api::admin=warn"] {
             assert!(filter.split(',').any(|it| it == directive), "{filter}");
         }
+        let filter = for_crates("ottla::storage::engine::upkeep::sealing=debug").to_string();
+        assert!(filter.contains("ottla_storage::engine::maintenance::sealing=debug"), "{filter}");
     }
 }

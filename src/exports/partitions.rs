@@ -1,10 +1,10 @@
 //! The frozen list of the paths below `ottla::partitions`.
 
 pub use ottla_partitions::{
-    Acks, ActiveProducer, AppendRefused, ChangeWatch as NewsWatch, Cleaner, DirRegistration,
-    DirRegistration as DirLife, DirectoryMemory, DirectoryReports, DiskWatch, Divergence, Fetch, FetchParams,
-    FetchPosition, FetchTarget, FetchWait, FetchWaits, Fetchers, FollowerError, HostedLog, Isolation, IsrChanges,
-    IsrProposal, LogDir, LogDirs, LogOffsets, LostDir, Moves, NewsList, OffsetReader, Origin, Partition,
+    Acks, ActiveProducer, AppendRefused, ChangeWatch as NewsWatch, ChangedPartitions as NewsList, Cleaner,
+    DirRegistration, DirRegistration as DirLife, DirectoryMemory, DirectoryReports, DiskWatch, Divergence, Fetch,
+    FetchParams, FetchPosition, FetchTarget, FetchWait, FetchWaits, Fetchers, FollowerError, HostedLog, Isolation,
+    IsrChanges, IsrProposal, LogDir, LogDirs, LogOffsets, LostDir, Moves, OffsetReader, Origin, Partition,
     PartitionEvent, PartitionFetch, Partitions, Produced, Read, ReadRequest, Reads, Reconciler, ReplicationContext,
     ReservedReads, RetentionSweep, RewriteTurn, StorageUpkeep, StorageUpkeep as Arranger, TierFigures, TopicKeys,
     TrafficCounts, TrafficPeriod, UploadRange, Verified, brokers_in_rack, is_cordoned, shrink_isrs,

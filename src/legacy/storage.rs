@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::backups::sync_files;
 use crate::dirs::{DataDir, LastRegistration};
-use crate::engine::{Arrangement, Engine, StorageFailure, UpkeepRules as MaintenanceRules};
+use crate::engine::{Arrangement, Engine, MaintenanceRules, StorageFailure};
 use crate::keys::Key;
 use crate::reserve::{Reserve, ReserveChange, Space};
 use ottla_base::env::Env;

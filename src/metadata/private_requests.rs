@@ -38,7 +38,7 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Serialize, Deserialize)]
 enum PrivateRequest {
     Usage { broker: i32, usage: BrokerUsage },
-    Inquiry(BalancingRequest),
+    AdminRequest(BalancingRequest),
     Mirror { name: String, change: MirrorChange },
     Order(JobRequest),
     Tier(TierChange),
@@ -52,7 +52,7 @@ impl PrivateRequest {
     /// The feature whose records the request writes.
     fn feature(&self) -> Option<&'static GatedFeature> {
         match self {
-            PrivateRequest::Usage { .. } | PrivateRequest::Inquiry(_) | PrivateRequest::Resign(_) => None,
+            PrivateRequest::Usage { .. } | PrivateRequest::AdminRequest(_) | PrivateRequest::Resign(_) => None,
             PrivateRequest::Mirror { .. } | PrivateRequest::MirrorEdit(_) => Some(&MIRRORING),
             PrivateRequest::Order(_) | PrivateRequest::ArchiveOrders(_) => Some(&ERASURE),
             PrivateRequest::Tier(_) | PrivateRequest::Manifest(_) => Some(&TIERING),
@@ -92,7 +92,7 @@ impl Metadata {
     /// The plan of the active controller, and its progress.
     pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
-        match self.send_privately(PrivateRequest::Inquiry(request)).await {
+        match self.send_privately(PrivateRequest::AdminRequest(request)).await {
             Ok(PrivateResponse::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
@@ -208,7 +208,7 @@ impl Metadata {
                 }
                 Ok(PrivateResponse::Noted)
             }
-            PrivateRequest::Inquiry(query) => {
+            PrivateRequest::AdminRequest(query) => {
                 let report = tasks.balancer.answer(env, || self.image(), query).await;
                 Ok(PrivateResponse::Report(Box::new(report.ok_or_else(not_controller)?)))
             }

@@ -1,7 +1,7 @@
 //! Which partitions of a fetch session have news, so that a round visits only those.
 //!
 //! A session leaves a [`ChangeWatch`] with each of its partitions. With its next news the partition puts the watch's
-//! number on the session's [`NewsList`], and the watch ends. The session leaves a new one before it reads again.
+//! number on the session's [`ChangedPartitions`], and the watch ends. The session leaves a new one before it reads again.
 //!
 //! Invariants: a watch is listed at most once, so a list is bounded by the partitions of its session. The lock of a
 //! list is taken inside that of a partition, never the other way round.
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use ottla_base::ids::{BrokerId, Offset};
 
 /// The partitions of one fetch session that have news.
-pub struct NewsList {
+pub struct ChangedPartitions {
     /// The follower whose session it is, on a leader.
     follower: Option<BrokerId>,
     numbers: Mutex<Vec<u64>>,
@@ -24,9 +24,14 @@ pub struct NewsList {
     fetched_ms: AtomicU64,
 }
 
-impl NewsList {
-    pub fn new(follower: Option<BrokerId>) -> Arc<NewsList> {
-        Arc::new(NewsList { follower, numbers: Mutex::default(), added: Notify::new(), fetched_ms: AtomicU64::new(0) })
+impl ChangedPartitions {
+    pub fn new(follower: Option<BrokerId>) -> Arc<ChangedPartitions> {
+        Arc::new(ChangedPartitions {
+            follower,
+            numbers: Mutex::default(),
+            added: Notify::new(),
+            fetched_ms: AtomicU64::new(0),
+        })
     }
 
     /// Notes a request of the session. It counts as a fetch of every partition without news.
@@ -53,7 +58,7 @@ impl NewsList {
 
 /// A fetch session's wait for the next news of one partition.
 pub struct ChangeWatch {
-    list: Arc<NewsList>,
+    list: Arc<ChangedPartitions>,
     number: u64,
     /// The partition's log end when the watch began.
     log_end: Offset,
@@ -83,7 +88,7 @@ pub struct ChangeWatches(Vec<Arc<ChangeWatch>>);
 
 impl ChangeWatches {
     /// Begins a watch of a partition whose log ends at `log_end`.
-    pub fn add(&mut self, list: &Arc<NewsList>, number: u64, log_end: Offset) -> Arc<ChangeWatch> {
+    pub fn add(&mut self, list: &Arc<ChangedPartitions>, number: u64, log_end: Offset) -> Arc<ChangeWatch> {
         // An idle partition drops the watches that no session holds any more before its vector grows.
         if self.0.len() == self.0.capacity() {
             self.0.retain(|watch| Arc::strong_count(watch) > 1);

@@ -63,7 +63,7 @@ mod waiters;
 
 pub use active_producer::ActiveProducer;
 pub use archived_jobs::ArchivedJobs;
-pub use changes::{ChangeWatch, NewsList};
+pub use changes::{ChangeWatch, ChangedPartitions};
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
 pub use disk_care::{DamagedReplica, DirectorySpace, DiskCare, DiskCounters, DiskReport};

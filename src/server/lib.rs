@@ -479,7 +479,7 @@ impl QuorumDisk {
         QuorumDisk {
             store: disks.metadata.clone(),
             id: disks.directory_id,
-            cluster: disks.cluster_id,
+            cluster: disks.cluster_id.clone(),
             snapshot_log_bytes: disks.snapshot_log_bytes,
         }
     }

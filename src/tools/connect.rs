@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 
-use ottla_admin::Inquiry;
+use ottla_admin::AdminRequest;
 use ottla_admin::connect::{
     ChangeConnector, ConnectorAction, ConnectorChange, ConnectorDetails, ConnectorList, ConnectorStatus,
     ConnectorTopic, DescribeConnector, ListConnectClusters, ListConnectors, WORKER_ERROR,
@@ -119,7 +119,7 @@ impl ConnectClient {
         self.send(&ChangeConnector { cluster: cluster.map(str::to_owned), name: name.to_owned(), action }).await
     }
 
-    async fn send<R: Inquiry>(&self, request: &R) -> Result<R::Answer, ConnectError> {
+    async fn send<R: AdminRequest>(&self, request: &R) -> Result<R::Answer, ConnectError> {
         let client = self.client.with_retries(RetryPolicy::NEVER).with_request_timeout(REQUEST_TIMEOUT);
         Ok(client.ask(Destination::Node(self.broker), request).await?)
     }

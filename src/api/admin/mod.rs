@@ -28,7 +28,7 @@ use bytes::Bytes;
 use crate::context::Context;
 use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::throttling::timed;
-use ottla_admin::Inquiry;
+use ottla_admin::AdminRequest;
 use ottla_admin::balancing::BalancingRequest;
 use ottla_admin::clients::ClientsRequest;
 use ottla_admin::connect::{ChangeConnector, DescribeConnector, ListConnectClusters, ListConnectors};
@@ -124,7 +124,7 @@ pub(crate) fn throttle_time(response: &Bytes) -> i32 {
 }
 
 /// Reads the question, awaits its handler, and writes the answer.
-async fn run<'a, I: Inquiry, F: Future<Output = Result<I::Answer, ApiError>>>(
+async fn run<'a, I: AdminRequest, F: Future<Output = Result<I::Answer, ApiError>>>(
     ctx: &'a Context,
     json: &[u8],
     handler: impl FnOnce(&'a Context, I) -> F,

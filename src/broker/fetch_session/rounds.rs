@@ -14,8 +14,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{Acls, ClusterImage};
 use ottla_partitions::{
-    DeferredReads, Fetch, FetchParams, FetchTarget, Isolation, NewsList, PartitionFetch, Read, Reads, ReservedReads,
-    new_fetch,
+    ChangedPartitions, DeferredReads, Fetch, FetchParams, FetchTarget, Isolation, PartitionFetch, Read, Reads,
+    ReservedReads, new_fetch,
 };
 
 /// What the answer for a partition depends on, besides the partition. A change is news of every partition.
@@ -145,7 +145,7 @@ impl FetchPlan {
     }
 
     /// Adds the partitions with news to those to visit. False if a newer request of the session has arrived.
-    fn take_changes(&mut self, session: &mut FetchSession, changes: &NewsList) -> bool {
+    fn take_changes(&mut self, session: &mut FetchSession, changes: &ChangedPartitions) -> bool {
         if session.next_epoch != self.next_epoch {
             return false;
         }
@@ -164,13 +164,13 @@ impl FetchPlan {
 
 impl FetchSession {
     /// The list of news for `reader`. For another reader than the last one it is new, and every partition is listed.
-    fn changes_for(&mut self, reader: FetchReader) -> Arc<NewsList> {
+    fn changes_for(&mut self, reader: FetchReader) -> Arc<ChangedPartitions> {
         if let Some((_, changes)) = self.news.as_ref().filter(|(last, _)| *last == reader) {
             return changes.clone();
         }
         self.order.values_mut().for_each(|cached| cached.end_watch());
         self.listed = self.order.keys().copied().collect();
-        let changes = NewsList::new(reader.follower.map(|(id, _)| id));
+        let changes = ChangedPartitions::new(reader.follower.map(|(id, _)| id));
         self.news = Some((reader, changes.clone()));
         changes
     }

@@ -10,7 +10,7 @@ use crate::error::{ClientError, Refusal};
 use crate::retry::is_retriable;
 use crate::routes::Destination;
 use ottla_admin::framing::{ADMIN_API, ResponseHead, join_request};
-use ottla_admin::{Gathered, Inquiry, SilentNode};
+use ottla_admin::{AdminRequest, Gathered, SilentNode};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_peer::PeerFailed;
@@ -20,14 +20,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl KafkaClient {
     /// Asks one broker, and retries by the policy of this client.
-    pub async fn ask<I: Inquiry>(&self, to: Destination<'_>, request: &I) -> Result<I::Answer, ClientError> {
+    pub async fn ask<I: AdminRequest>(&self, to: Destination<'_>, request: &I) -> Result<I::Answer, ClientError> {
         let body = question(request)?;
         self.retry(|| self.send_once::<I>(to, body.clone())).await
     }
 
     /// Asks all live brokers at the same time, once. One that fails or takes more than 3 seconds is `silent`; it is an
     /// error only if none answers.
-    pub async fn ask_all<I: Inquiry>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
+    pub async fn ask_all<I: AdminRequest>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
         let body = question(request)?;
         self.gather(|node| self.query_briefly::<I>(node, body.clone())).await
     }
@@ -57,7 +57,7 @@ impl KafkaClient {
         Ok(Gathered { answers: responses, silent })
     }
 
-    pub(super) async fn query_briefly<I: Inquiry>(
+    pub(super) async fn query_briefly<I: AdminRequest>(
         &self,
         node: BrokerId,
         body: Bytes,
@@ -68,7 +68,7 @@ impl KafkaClient {
         response.unwrap_or_else(|| Err(late()))
     }
 
-    async fn send_once<I: Inquiry>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
+    async fn send_once<I: AdminRequest>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
         let broker = self.routes.find(to, self.request_timeout).await?;
         let unreadable = |why: &str| {
             let failure = PeerFailed::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
@@ -94,7 +94,7 @@ impl KafkaClient {
     }
 }
 
-pub(super) fn question<I: Inquiry>(request: &I) -> Result<Bytes, ClientError> {
+pub(super) fn question<I: AdminRequest>(request: &I) -> Result<Bytes, ClientError> {
     let json = serde_json::to_vec(request).map_err(|why| ClientError::Invalid(why.to_string()))?;
     Ok(join_request(I::NAME, &json).into())
 }

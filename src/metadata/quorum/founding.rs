@@ -235,7 +235,7 @@ impl RaftNode {
         let mut response = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
         if matches!(response, Err(CallFailed::UnknownRequest(_))) {
             // An older release tells no provenance, but what it has committed.
-            answer = self.sender.try_call(&peer, None, &pull_at_once(), REQUEST_TIMEOUT).await;
+            response = self.sender.try_call(&peer, None, &pull_at_once(), REQUEST_TIMEOUT).await;
         }
         match response {
             Ok(PeerResponse::Provenance { provenance, .. }) if provenance.is_founded => PeerLog::Founded,

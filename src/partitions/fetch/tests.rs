@@ -96,7 +96,7 @@ async fn an_idle_partition_takes_the_time_of_a_follower_from_its_session() {
     let mut cluster = TestCluster::new(1);
     cluster.elect(1, &[1, 2, 3], &[1, 2, 3]);
     let leader = cluster.partition(1);
-    let sessions = [2, 3].map(|id| crate::NewsList::new(Some(BrokerId(id))));
+    let sessions = [2, 3].map(|id| crate::ChangedPartitions::new(Some(BrokerId(id))));
     let _watches = sessions.each_ref().map(|changes| leader.watch_for(changes, 7, Isolation::LogEnd));
     for id in [2, 3] {
         let fetch = fetch(&cluster, of_follower(id), &[0]);

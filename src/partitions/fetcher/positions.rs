@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::pauses::Pauses;
 use super::session::FetchSessionHandler;
 use super::writes::{FollowerWrites, WriteKind};
-use crate::changes::{ChangeWatch, NewsList};
+use crate::changes::{ChangeWatch, ChangedPartitions};
 use crate::partition::Partition;
 use crate::partition::following::FetchPosition;
 use crate::partition::reading::Isolation;
@@ -33,7 +33,7 @@ pub(super) struct FetchPositions {
     leader: BrokerId,
     /// In the order of ids.
     followed: Vec<FollowedPartition>,
-    news: Arc<NewsList>,
+    news: Arc<ChangedPartitions>,
     stale: BTreeSet<TopicIdPartition>,
     /// Partitions that are left out until their disk has written something.
     held: BTreeSet<TopicIdPartition>,
@@ -50,7 +50,7 @@ impl FetchPositions {
         FetchPositions {
             leader,
             followed: Vec::new(),
-            news: NewsList::new(None),
+            news: ChangedPartitions::new(None),
             stale: BTreeSet::new(),
             held: BTreeSet::new(),
             full: BTreeSet::new(),
@@ -70,7 +70,7 @@ impl FetchPositions {
             watch: None,
         };
         self.followed = partitions.values().map(follow).collect();
-        self.news = NewsList::new(None);
+        self.news = ChangedPartitions::new(None);
         self.pauses.keep(partitions);
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::{Core, MirrorMode, Partition};
 use crate::active_producer::ActiveProducer;
-use crate::changes::{ChangeWatch, NewsList};
+use crate::changes::{ChangeWatch, ChangedPartitions};
 use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
@@ -306,7 +306,7 @@ impl Partition {
 
     /// Puts `number` on the list of a fetch session once, with the next news for a reader of this isolation: a change
     /// of the high watermark, the log start, the role or the ISR, or a truncation. Up to the log end, so is an append.
-    pub fn watch_for(&self, list: &Arc<NewsList>, number: u64, isolation: Isolation) -> Arc<ChangeWatch> {
+    pub fn watch_for(&self, list: &Arc<ChangedPartitions>, number: u64, isolation: Isolation) -> Arc<ChangeWatch> {
         let mut core = self.core.lock();
         core.note_idle_fetches();
         let log_end = core.log.as_ref().map_or(Offset::MAX, |log| log.log_end());

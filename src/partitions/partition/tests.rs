@@ -377,7 +377,7 @@ async fn from_memory_a_batch_that_the_cache_refuses_is_news_once_it_is_on_disk()
     builder.push(1, None, Some(&vec![0; 2 << 20]), &[]);
     leader.append(builder.build(), Origin::Client, Acks::All).unwrap();
     leader.append(batch(1), Origin::Client, Acks::All).unwrap();
-    let changes = crate::NewsList::new(None);
+    let changes = crate::ChangedPartitions::new(None);
     let ask = read_request(0, Isolation::ReadUncommitted);
     let _watch = leader.watch_for(&changes, 0, ask.isolation);
     let early = leader.read_now(&ask).unwrap().unwrap();
