@@ -14,7 +14,8 @@ const COMMIT_DIGITS: usize = 8;
 /// Part of an error message that RocksDB contains only if it was compiled with `HAVE_FULLFSYNC`.
 const FULL_SYNC_MARKER: &[u8] = b"fcntl(F_FULLFSYNC)";
 
-/// Stores identical functions once, which needs lld; and packs relocations, which needs glibc 2.36.
+/// The first option merges identical functions, which requires lld. The second packs relocations, which requires glibc
+/// 2.36.
 const LINKER_OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
 
 fn main() {

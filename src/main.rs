@@ -1,4 +1,4 @@
-//! The `ottla` program: the allocator, and the library's command line.
+//! The `ottla` binary: sets the global allocator and runs the library's command line.
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

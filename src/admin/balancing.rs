@@ -1,38 +1,41 @@
-//! What the active controller moves, what it plans to move, and why it cannot. Pure.
+//! Balancing status: the replicas that the active controller is moving, plans to move, or cannot move. Pure.
 //!
-//! Any broker passes the question on to the active controller. It needs Describe on the cluster, and names only topics
-//! that the client may describe. Work is started and stopped by changing the cluster's settings, whose keys are here.
+//! Any broker forwards the request to the active controller. It requires Describe on the cluster, and the response
+//! lists only topics that the client may describe. Balancing is started and stopped by changing the cluster settings
+//! whose keys are defined here.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 use ottla_base::ids::PartitionIndex;
 
-/// The list of the brokers that give up their replicas. The controller takes out a broker that is unregistered.
+/// The list of brokers to drain of their replicas. The controller removes a broker from it when that broker is
+/// unregistered.
 pub const DRAIN_BROKERS: &str = "ottla.drain.brokers";
-/// Balancing is continuous.
+/// Enables continuous balancing.
 pub const BALANCE_ENABLE: &str = "ottla.balance.enable";
-/// The cluster is balanced once. The controller deletes this key and the next when nothing is left to move.
+/// Starts a one-time balancing run. The controller deletes this key and `BALANCE_ONCE_FACTOR` when nothing is left to
+/// move.
 pub const BALANCE_ONCE: &str = "ottla.balance.once";
-/// That run gives every partition at least this many replicas.
+/// The minimum replication factor that the one-time run gives every partition.
 pub const BALANCE_ONCE_FACTOR: &str = "ottla.balance.once.replication.factor";
 /// Bytes per second that a broker sends, and that it receives, for moves.
 pub const BALANCE_THROTTLE: &str = "ottla.balance.throttle.bytes.per.second";
 
-/// Most planned moves that an answer names.
+/// The maximum number of planned moves listed in a response.
 pub const MOVES_NAMED_MAX: usize = 100_000;
 
-/// Asks for the work as it is, or as it would be with further orders.
+/// Requests the current balancing plan, or previews the plan that additional operations would produce.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BalancingRequest {
-    /// As if these brokers were draining too.
+    /// Previews the plan as if these brokers were also draining.
     pub drain: Vec<i32>,
-    /// As if a run had been started.
+    /// Previews the plan as if a balancing run had been started.
     pub balance: bool,
-    /// The least replication factor of that run; 0 leaves all as they are.
+    /// The minimum replication factor of the previewed run; 0 leaves replication factors unchanged.
     pub replication_factor: usize,
-    /// How many of the planned moves to name.
+    /// How many of the planned moves to list.
     pub moves_named: usize,
 }
 
@@ -41,62 +44,64 @@ impl AdminRequest for BalancingRequest {
     type Answer = BalancingReport;
 }
 
-/// The answer of the active controller.
+/// The active controller's response.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BalancingReport {
-    /// These two say what is in force, whatever the question supposes.
+    /// This field and `is_running_once` report the effective settings, regardless of what the request previews.
     pub is_continuous: bool,
     pub is_running_once: bool,
     pub throttle_bytes_per_second: u64,
-    /// Why no move starts for now, as a sentence without a full stop. It ends by itself.
+    /// Why new moves are currently paused, as a sentence without a full stop. The pause ends without intervention.
     pub resting: Option<String>,
     /// The reason in `resting` is that the feature gate does not allow balancing yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_gated: bool,
-    /// By id: those that are registered, and those that have replicas.
+    /// The brokers that are registered or have replicas, ordered by ID.
     pub brokers: Vec<BrokerBalance>,
-    /// The controller's own reassignments.
+    /// The reassignments in progress that the controller itself started.
     pub under_way: Vec<PartitionMove>,
     /// The first of the planned moves, in the order in which they start.
     pub planned: Vec<PartitionMove>,
-    /// Partitions that are being moved or will be, also those that only get another preferred leader. At 0, all that
-    /// can be done is done.
+    /// The number of partitions that are being moved or will be, including those that only get a new preferred leader.
+    /// 0 means that all possible work is complete.
     pub partitions_left: usize,
-    /// The replicas that have to be copied for them, and their estimated bytes that are not copied yet.
+    /// The number of replicas that must be copied for the remaining partitions. `bytes_left` estimates their uncopied
+    /// bytes.
     pub replicas_left: usize,
     pub bytes_left: u64,
     /// What the plan cannot do.
     pub obstacles: Vec<Obstacle>,
-    /// Topics that a user has reassigned while balancing was on. They are left alone until the next run is started.
+    /// Topics that a user reassigned while balancing was enabled. They are not moved until the next run is started.
     pub pinned_topics: Vec<String>,
 }
 
-/// One broker now, and at the end of the plan.
+/// A broker's current state and its state at the end of the plan.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerBalance {
     pub id: i32,
     pub rack: Option<String>,
     pub is_registered: bool,
-    /// It is neither fenced nor shutting down.
+    /// The broker is neither fenced nor shutting down.
     pub is_active: bool,
-    /// It is in [`DRAIN_BROKERS`], whatever the question supposes.
+    /// The broker is listed in [`DRAIN_BROKERS`], regardless of what the request previews.
     pub is_draining: bool,
-    /// It has been down for `ottla.balance.broker.gone.ms`.
+    /// The broker has been down for `ottla.balance.broker.gone.ms`.
     pub is_gone: bool,
     pub is_cordoned: bool,
-    /// Also those that are being added or removed.
+    /// Includes replicas that are being added or removed.
     pub replicas: usize,
     pub leaders: usize,
     pub planned_replicas: usize,
     pub planned_leaders: usize,
-    /// The bytes of its replicas, and their share of these and the free space together. `None` before it has reported.
+    /// The size of the broker's replicas. `disk_percent` is that size as a percentage of itself plus the free space.
+    /// `None` until the broker has reported.
     pub log_bytes: Option<u64>,
     pub disk_percent: Option<u8>,
 }
 
-/// The replicas of a partition before and after; the first is the preferred leader.
+/// A partition's replicas before and after a move. The first replica is the preferred leader.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartitionMove {
@@ -104,12 +109,12 @@ pub struct PartitionMove {
     pub partition: PartitionIndex,
     pub from: Vec<i32>,
     pub to: Vec<i32>,
-    /// Estimates: of one replica, and of what the new replica has so far.
+    /// The estimated size of one replica. `copied_bytes` estimates how much the new replica has so far.
     pub bytes: u64,
     pub copied_bytes: u64,
 }
 
-/// One reason for which partitions stay as they are.
+/// A reason why some partitions cannot be moved.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Obstacle {
@@ -118,10 +123,10 @@ pub struct Obstacle {
     /// The broker that keeps the replicas; `None` for replicas that cannot be added.
     pub broker: Option<i32>,
     pub partitions: usize,
-    /// The first of them.
+    /// The first affected partition.
     pub example: Option<(String, PartitionIndex)>,
-    /// What stands in the way and what helps, in sentences that name no topic.
+    /// The cause and the remedy, in sentences that name no topic.
     pub text: String,
-    /// It ends without the user's doing.
+    /// The obstacle is temporary and clears without user action.
     pub is_passing: bool,
 }

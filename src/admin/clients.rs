@@ -1,4 +1,4 @@
-//! The clients that are connected to a node, and what they do.
+//! The clients connected to a node, and their activity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 
-/// Asks for the clients of a node that have all that is given: with Describe on the cluster among all clients, else
-/// among those of the asker's own principal.
+/// Requests the clients of a node that match all the given filters. With Describe on the cluster, all clients are
+/// considered; otherwise only those of the caller's own principal.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientsRequest {
-    /// They have written or read this topic. Their other topics are left out.
+    /// Only clients that have written to or read from this topic. Their other topics are omitted.
     pub topic: Option<String>,
     pub principal: Option<String>,
     pub client_id: Option<String>,
     pub host: Option<IpAddr>,
-    /// So many topics of each client at most.
+    /// The maximum number of topics listed for each client.
     pub topics_max: Option<usize>,
 }
 
@@ -29,36 +29,36 @@ impl AdminRequest for ClientsRequest {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeClients {
-    /// False if only the asker's own are shown.
+    /// False if only the caller's own clients are shown.
     pub is_everybodys: bool,
     /// True if the node has more connections than it keeps track of, or may have missed a client of the topic.
     pub has_more: bool,
     pub clients: Vec<ConnectedClient>,
 }
 
-/// The open connections that have principal, client id, host and software in common. Counts begin with each of them.
-/// Topics, groups and transactional ids are only those that the asker may describe.
+/// The open connections that share a principal, client ID, host and software. Counters start when each connection
+/// opens. Only the topics, groups and transactional IDs that the caller may describe are listed.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ConnectedClient {
     pub principal: String,
     pub client_id: String,
     pub host: String,
-    /// As the client named them in ApiVersions; old clients name none.
+    /// The software name and version that the client sent in ApiVersions. Old clients send none.
     pub software: String,
     pub software_version: String,
     pub channels: BTreeSet<ClientChannel>,
-    /// Their number, by node.
+    /// The number of connections, by node.
     pub connections: BTreeMap<i32, u64>,
     pub since_ms: i64,
     pub last_request_ms: i64,
     pub requests: u64,
-    /// Of the batches that it has written and read.
+    /// The bytes of the record batches that the client has written and, in `read_bytes`, read.
     pub written_bytes: u64,
     pub read_bytes: u64,
-    /// The sum of the waits that quotas have imposed.
+    /// The total throttle time imposed by quotas.
     pub throttled_ms: u64,
-    /// The versions that it has used, by the name of the API.
+    /// The API versions that the client has used, by API name.
     pub api_versions: BTreeMap<String, BTreeSet<i16>>,
     pub topics: BTreeMap<String, ClientTopicUse>,
     /// True if `topics` is incomplete because of a limit.
@@ -71,7 +71,7 @@ pub struct ConnectedClient {
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientChannel {
-    /// Empty for a user of the console, the schema registry or the REST proxy; the rest is not known then.
+    /// Empty for a user of the console, the schema registry or the REST proxy. The other fields are then unknown.
     pub listener: String,
     pub has_tls: bool,
     pub sasl_mechanism: Option<String>,
@@ -82,13 +82,13 @@ pub struct ClientChannel {
 #[serde(default)]
 pub struct ClientTopicUse {
     pub written_bytes: u64,
-    /// `None` if it has not written.
+    /// `None` if the client has not written to the topic.
     pub last_write_ms: Option<i64>,
     pub is_read: bool,
 }
 
 impl ConnectedClient {
-    /// Joins those that are the same client; in the order of principal, client id and host.
+    /// Merges the entries that describe the same client. The result is sorted by principal, client ID and host.
     pub fn joined(mut parts: Vec<ConnectedClient>) -> Vec<ConnectedClient> {
         parts.sort_by(|a, b| a.identity().cmp(&b.identity()));
         let mut clients: Vec<ConnectedClient> = Vec::new();
@@ -101,7 +101,7 @@ impl ConnectedClient {
         clients
     }
 
-    /// `librdkafka 2.15.0`; empty if the client has named none.
+    /// The software and its version, such as `librdkafka 2.15.0`. Empty if the client reported none.
     pub fn software_text(&self) -> String {
         format!("{} {}", self.software, self.software_version).trim().to_owned()
     }

@@ -1,6 +1,6 @@
-//! The connectors of the Kafka Connect clusters that a broker's settings name. Pure.
+//! The connectors of the Kafka Connect clusters that are configured on a broker. Pure.
 //!
-//! Invariants: a request selects a cluster by its name, and never contains a URL. No response contains a secret.
+//! Invariants: a request selects a cluster by name and never contains a URL. No response contains a secret.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use ottla_base::phrases::counted;
 
 /// The error code if the workers are unreachable, too slow, or reject a request.
 pub const WORKER_ERROR: ErrorCode = ErrorCode::NetworkException;
-/// Replaces a secret, and a value that may be one.
+/// The placeholder for a secret, or for a value that may be one.
 pub const HIDDEN: &str = "[hidden]";
 
 /// Requests the names of the Connect clusters. No worker is contacted.
@@ -38,7 +38,7 @@ impl AdminRequest for ListConnectors {
 /// Requests one connector with its topics, configuration and traces.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DescribeConnector {
-    /// May be omitted if there is only one.
+    /// May be omitted if there is only one Connect cluster.
     pub cluster: Option<String>,
     pub name: String,
 }
@@ -51,7 +51,7 @@ impl AdminRequest for DescribeConnector {
 /// Pauses, resumes or restarts a connector. Connect does so after it has responded.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangeConnector {
-    /// May be omitted if there is only one.
+    /// May be omitted if there is only one Connect cluster.
     pub cluster: Option<String>,
     pub name: String,
     pub action: ConnectorAction,
@@ -87,7 +87,7 @@ pub struct ConnectorChange {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ConnectorList {
-    /// By cluster and name, without traces.
+    /// Sorted by cluster and name, without stack traces.
     pub connectors: Vec<ConnectorStatus>,
     /// The clusters whose connectors are unknown.
     pub unavailable: Vec<UnavailableCluster>,
@@ -110,10 +110,10 @@ pub struct ConnectorStatus {
     #[serde(rename = "type")]
     pub kind: String,
     pub class: Option<String>,
-    /// Of the connector itself, which may run while all its tasks have failed.
+    /// The state of the connector itself, which may be running while all its tasks have failed.
     #[serde(flatten)]
     pub instance: InstanceStatus,
-    /// By ID.
+    /// Sorted by ID.
     pub tasks: Vec<ConnectorTask>,
     /// The consumer group of a sink, if it is in this Kafka cluster and the client may describe it.
     pub group: Option<String>,
@@ -148,7 +148,7 @@ pub struct ConnectorDetails {
     pub status: ConnectorStatus,
     /// The topics that the connector has used or subscribes to, and that the client may describe; by name.
     pub topics: Vec<ConnectorTopic>,
-    /// By key. `None` without DescribeConfigs on the cluster.
+    /// The configuration, sorted by key. `None` without DescribeConfigs on the cluster.
     pub config: Option<Vec<ConnectorSetting>>,
     /// Sentences that say what is missing, and why.
     pub notes: Vec<String>,

@@ -1,4 +1,4 @@
-//! The order to give up damaged records. Pure.
+//! The request to skip damaged records. Pure.
 
 use serde::{Deserialize, Serialize};
 

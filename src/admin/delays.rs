@@ -12,7 +12,7 @@ pub const RECENT_DELIVERIES_MS: i64 = 3_600_000;
 const RECENT_LOSSES_MS: i64 = 86_400_000;
 /// The limit of [`ShareRetries::failed_ranges`].
 pub const FAILED_RANGES_MAX: usize = 10;
-/// Adjacent records form one range if they fail within this time.
+/// Adjacent records are merged into one range if they fail within this time.
 const JOINED_FAILURES_MS: u64 = 600_000;
 
 /// Requests the state of the partitions of a delay topic that a broker leads.
@@ -49,26 +49,27 @@ pub fn sources_among(mut routes: Vec<(String, String)>, target: &str) -> Vec<Str
     reached.split_off(1)
 }
 
-/// The delivery of one partition of a delay topic.
+/// The delivery status of one partition of a delay topic.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DelayedPartition {
     pub topic: String,
     pub partition: i32,
     pub target: String,
-    /// The records that are not delivered yet, and the offsets that are not read yet. `None` while the leader loads.
+    /// The number of undelivered records plus the offsets that have not been read yet. `None` while the leader is
+    /// loading.
     pub waiting: Option<i64>,
     /// In milliseconds since 1970.
     pub next_due_ms: Option<i64>,
     /// How long the next record has been due; 0 if it is not due yet. `None` while the leader loads.
     pub lateness_ms: Option<i64>,
-    /// Since this broker began to deliver the partition.
+    /// The number of records delivered since this broker began to deliver the partition.
     pub delivered: u64,
     /// Why records are not delivered, or not as configured.
     pub problem: Option<String>,
-    /// The delivery is paused, and no transaction of it is in progress.
+    /// Delivery is paused, and no delivery transaction is in progress.
     pub paused: bool,
-    /// `None` until the leader has read its cursor, and from an earlier version.
+    /// `None` until the leader has read its cursor, or if the leader runs an earlier version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<DeliveryProgress>,
 }
@@ -80,7 +81,7 @@ pub struct DeliveryProgress {
     pub lowest: i64,
     /// No record from this offset on is delivered.
     pub end: i64,
-    /// In the order of their offsets. Each reaches to the next one, and the last to the end of the log.
+    /// Sorted by offset. Each span extends to the next one, and the last to the end of the log.
     pub spans: Vec<DeliverySpan>,
 }
 
@@ -105,7 +106,7 @@ impl DeliveryProgress {
     }
 }
 
-/// Requests what a broker knows of the retries of a share group.
+/// Requests a broker's retry statistics for a share group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShareRetriesRequest {
     pub group: String,
@@ -140,7 +141,7 @@ pub enum ShareProblem {
     Other,
 }
 
-/// Sums over the topics that the client may describe. Counts begin when the broker starts, and times are in
+/// Totals over the topics that the client may describe. Counters start when the broker starts, and times are in
 /// milliseconds since 1970.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -163,8 +164,8 @@ pub struct ShareRetries {
     pub failed_ranges: Vec<RecordRange>,
     /// When a dead-letter record was last written.
     pub last_dead_letter_ms: Option<i64>,
-    /// The response has the counts of locks, redeliveries and dead letters, which earlier versions do not keep. A sum
-    /// has them only if every broker responded with them.
+    /// The response includes the counts of expired locks, redeliveries and dead-letter records, which earlier versions
+    /// do not track. An aggregate includes them only if every broker reported them.
     pub is_complete: bool,
 }
 
@@ -212,7 +213,7 @@ pub struct RecordRange {
 }
 
 impl ShareProblem {
-    /// The words for a table.
+    /// The label shown in tables.
     pub const fn name(self) -> &'static str {
         match self {
             ShareProblem::LocksExpiring => "locks expiring",
@@ -242,7 +243,7 @@ impl ShareRetries {
     }
 
     fn add_range(&mut self, mut range: RecordRange) {
-        // Records that failed long ago may have been produced again, so they stay apart from new ones.
+        // Records that failed long ago may have been produced again, so they are not merged with new ones.
         let precedes = |known: &RecordRange| {
             known.topic == range.topic
                 && known.partition == range.partition

@@ -1,32 +1,33 @@
-//! The bytes of the private API that carries questions. Its headers have no tagged fields.
+//! The wire format of the private API that carries admin requests. Its headers have no tagged fields.
 //!
 //! ```text
-//! request:   name of the question, a line feed, the question as JSON
-//! response:  throttle time in ms (i32), error code (i16), then the answer as JSON or the message of the error
+//! request:   request name, a line feed, the request as JSON
+//! response:  throttle time in ms (i32), error code (i16), then the response as JSON or the error message
 //! ```
 
-/// The key of the API, beside that of the quorum. It has the one version 0, and is served on the listeners of brokers.
+/// The API key, next to that of the quorum API. The API has only version 0 and is served on broker listeners.
 pub const ADMIN_API: i16 = 1001;
 
-/// ApiVersions names the API only to a client with this software name, so that it stays Kafka's for all others.
+/// ApiVersions advertises the API only to clients with this software name, so that all other clients see only Kafka's
+/// APIs.
 pub const INQUIRING_SOFTWARE: &str = "ottla";
 
-/// The largest question and the largest answer.
+/// The maximum size of a request. The next constant is the maximum size of a response.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 pub const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// The body of a request.
+/// Builds the body of a request.
 pub fn join_request(name: &str, json: &[u8]) -> Vec<u8> {
     [name.as_bytes(), b"\n", json].concat()
 }
 
-/// The name and the JSON in the body of a request.
+/// Splits the body of a request into its name and its JSON.
 pub fn split_request(body: &[u8]) -> Option<(&str, &[u8])> {
     let end = body.iter().position(|byte| *byte == b'\n')?;
     Some((std::str::from_utf8(&body[..end]).ok()?, &body[end + 1..]))
 }
 
-/// What the body of a response begins with.
+/// The fixed fields at the start of a response body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ResponseHead {
     pub throttle_time_ms: i32,
@@ -38,7 +39,7 @@ impl ResponseHead {
         [&self.throttle_time_ms.to_be_bytes()[..], &self.error_code.to_be_bytes()].concat()
     }
 
-    /// The head of a body, and what follows it.
+    /// Splits a response body into its fixed fields and the payload.
     pub fn split(body: &[u8]) -> Option<(ResponseHead, &[u8])> {
         let (throttle, rest) = body.split_first_chunk()?;
         let (code, rest) = rest.split_first_chunk()?;

@@ -9,22 +9,22 @@ use serde::{Deserialize, Serialize};
 use crate::AdminRequest;
 use crate::groups::{CoordinatedGroups, GroupOverview, LagTrend};
 
-/// The words for what needs attention in a group. A filter finds them.
+/// The labels of the group problems that need attention. Filters match these labels.
 pub const GROUP_TROUBLES: [&str; 4] = ["losing records", "stalled", "falling behind", "rebalancing"];
-/// JSON may need six bytes for each byte of a name, and the result must fit the limit of responses.
+/// JSON may need six bytes for each byte of a name, and the result must fit within the response size limit.
 const PAGE_BYTES_MAX: usize = 10 << 20;
-/// What a row counts besides its names: a sixth of its fields as JSON.
+/// The size charged for a row in addition to its names: one sixth of the JSON size of its fields.
 const ROW_BYTES: usize = 100;
-/// Each word is searched in every row. Further words of a filter are ignored.
+/// Each word is searched for in every row. Filter words beyond this limit are ignored.
 const FILTER_WORDS_MAX: usize = 16;
 
 /// Requests the first `limit` groups of a coordinator that sort after `after`.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupPageRequest {
-    /// Only the groups that read this topic, with their lag in it alone.
+    /// Only the groups that read this topic, with lag computed for this topic only.
     pub topic: Option<String>,
-    /// Words that must all occur in a group's ID, type, state, topics, trend or troubles, in any case.
+    /// Words that must all occur in a group's ID, type, state, topics, trend or problems. Matching is case-insensitive.
     pub filter: String,
     pub sort: GroupSort,
     pub is_descending: bool,
@@ -59,7 +59,7 @@ pub struct GroupPage {
     /// More matching groups follow the last row.
     pub has_more: bool,
     pub counts: GroupCounts,
-    /// The broker is still loading some of its groups, which are missing.
+    /// The broker is still loading some of its groups, so they are missing from the page.
     pub is_loading: bool,
 }
 
@@ -76,7 +76,7 @@ pub struct GroupCounts {
 }
 
 impl GroupPageRequest {
-    /// The order of the list.
+    /// Compares two groups in the sort order of the list.
     pub fn compare(&self, a: &GroupOverview, b: &GroupOverview) -> Ordering {
         let ascending = match self.sort {
             GroupSort::Id => a.group.cmp(&b.group),
@@ -98,7 +98,7 @@ impl From<GroupPage> for CoordinatedGroups {
 }
 
 impl GroupPage {
-    /// Counts further groups of one coordinator, and keeps the rows that belong on the page.
+    /// Adds more groups of one coordinator to the totals, and keeps the rows that belong on the page.
     pub fn add(&mut self, request: &GroupPageRequest, groups: impl IntoIterator<Item = GroupOverview>) {
         let filter = request.filter.to_lowercase();
         let words: Vec<&str> = filter.split_whitespace().take(FILTER_WORDS_MAX).collect();
@@ -118,7 +118,7 @@ impl GroupPage {
         self.groups.truncate(rows);
     }
 
-    /// Joins the pages of several coordinators. The result ends where the first of them was cut off.
+    /// Merges the pages of several coordinators. The result ends at the earliest point where one of them was truncated.
     pub fn join(request: &GroupPageRequest, pages: Vec<GroupPage>) -> GroupPage {
         let cuts = pages.iter().filter(|page| page.has_more).filter_map(|page| page.groups.last());
         let last = cuts.min_by(|a, b| request.compare(a, b)).cloned();
@@ -128,7 +128,7 @@ impl GroupPage {
             joined.groups.extend(page.groups);
         }
         joined.groups.retain(|group| last.as_ref().is_none_or(|last| request.compare(group, last).is_le()));
-        // While a group moves to another coordinator, two brokers may name it.
+        // While a group moves to another coordinator, two brokers may report it.
         joined.groups.sort_by(|a, b| a.group.cmp(&b.group));
         joined.groups.dedup_by(|a, b| a.group == b.group);
         joined.groups.sort_unstable_by(|a, b| request.compare(a, b));
@@ -177,7 +177,7 @@ pub fn type_name(group: &GroupOverview) -> String {
     }
 }
 
-/// In the order of [`GROUP_TROUBLES`].
+/// Which problems the group has, in the order of [`GROUP_TROUBLES`].
 fn troubles(group: &GroupOverview) -> [bool; 4] {
     let trend = group.lag.trend;
     [group.lag.lost > 0, trend == LagTrend::Stalled, trend == LagTrend::Growing, is_rebalancing(&group.state)]

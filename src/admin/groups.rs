@@ -1,21 +1,21 @@
-//! What the coordinator of a group knows of it: how far it is behind, and why it rebalanced.
+//! Group diagnostics from the coordinator: a group's lag, and the causes of its rebalances.
 //!
-//! Invariants: a value that is not known is `None`, never a guess. No lag and no span of time is negative. Topics that
-//! the asker may not describe are left out, also from the sums.
+//! Invariants: an unknown value is `None`, never a guess. Lags and durations are never negative. Topics that the caller
+//! may not describe are omitted, including from totals.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 
-/// The span in which [`GroupOverview::recent_rebalances`] are counted.
+/// The time window in which [`GroupOverview::recent_rebalances`] are counted.
 pub const RECENT_REBALANCES_MS: i64 = 3_600_000;
 /// The time between two samples of a group's lag.
 pub const LAG_HISTORY_STEP_MS: i64 = 30_000;
 
-/// Asks a broker for the groups that it coordinates.
+/// Requests the groups that a broker coordinates.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListGroupOverviews {
-    /// Only the groups that read this topic, with their lag in it alone.
+    /// Only the groups that read this topic, with lag computed for this topic only.
     pub topic: Option<String>,
 }
 
@@ -28,13 +28,13 @@ impl AdminRequest for ListGroupOverviews {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct CoordinatedGroups {
     pub groups: Vec<GroupOverview>,
-    /// Groups for which the answer has no room.
+    /// The number of groups that did not fit in the response.
     pub left_out: usize,
-    /// The broker is still loading some of its groups, which are missing.
+    /// The broker is still loading some of its groups, so they are missing from the response.
     pub is_loading: bool,
 }
 
-/// Asks the coordinator of a group about it. The answer is `None` if there is no such group.
+/// Requests a group's diagnostics from its coordinator. The response is `None` if the group does not exist.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct InspectGroup {
     pub group: String,
@@ -65,14 +65,14 @@ pub struct GroupOverview {
     pub group_type: String,
     /// `consumer`, `connect` and so on; empty for a group that only stores offsets.
     pub protocol_type: String,
-    /// By Kafka's name: `Stable`, `Empty`, `PreparingRebalance` and so on.
+    /// Kafka's name for the state: `Stable`, `Empty`, `PreparingRebalance` and so on.
     pub state: String,
     pub members: usize,
-    /// The first 20, by name, of the topics that it subscribes to or has offsets of.
+    /// The first 20 topics, by name, that the group subscribes to or has offsets for.
     pub topics: Vec<String>,
     pub topic_count: usize,
-    /// Over all partitions that it has offsets of. If its topics also have partitions with records but without a
-    /// committed offset, this is a lower bound: a lag of 0 is then unknown, and so is every favourable trend.
+    /// The lag over all partitions that the group has offsets for. If its topics also have partitions with records but
+    /// no committed offset, this is a lower bound: a lag of 0 and any favourable trend are then reported as unknown.
     pub lag: GroupLag,
     /// Rebalances that began in the last hour; at most 20 are kept.
     pub recent_rebalances: usize,
@@ -83,18 +83,18 @@ pub struct GroupOverview {
 /// How far a group is behind, in one partition or in all.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct GroupLag {
-    /// Offsets that are still to read; 0 if only transaction markers remain. Lost offsets are not among them. `None`
-    /// for a group without offsets, and while a leader does not answer.
+    /// The number of offsets left to read, excluding lost offsets; 0 if only transaction markers remain. `None` for a
+    /// group without offsets, and while a leader does not respond.
     pub offsets: Option<i64>,
     /// The age of the oldest unread record, by its timestamp.
     pub time_ms: Option<i64>,
     pub trend: LagTrend,
-    /// The time until the lag is 0, at the pace of the last minute; only while it shrinks.
+    /// The time until the lag reaches 0 at the rate of the last minute. Set only while the lag is shrinking.
     pub catch_up_ms: Option<i64>,
     /// The time until retention may delete the first unread record; 0 if it may at any moment. `None` also if nothing
     /// is unread or no limit applies.
     pub deletion_ms: Option<i64>,
-    /// It is `retention.bytes` that sets `deletion_ms`, not `retention.ms`.
+    /// `deletion_ms` is determined by `retention.bytes` rather than `retention.ms`.
     pub deletion_by_size: bool,
     /// Offsets that were deleted before the group read them.
     pub lost: i64,
@@ -110,7 +110,7 @@ pub enum LagTrend {
     /// The group reads about as fast as producers write, or is only some seconds behind.
     Steady,
     Growing,
-    /// Records have waited for a minute, in which the group did not move in their partition.
+    /// Records have been waiting for a minute, during which the group made no progress in their partition.
     Stalled,
     #[default]
     #[serde(other)]
@@ -118,7 +118,7 @@ pub enum LagTrend {
 }
 
 impl LagTrend {
-    /// The word for a table; empty if the trend is not known.
+    /// The label shown in tables; empty if the trend is unknown.
     pub const fn name(self) -> &'static str {
         match self {
             LagTrend::CaughtUp => "caught up",
@@ -131,58 +131,58 @@ impl LagTrend {
     }
 }
 
-/// One group in full.
+/// The full diagnostics of one group.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct GroupDetails {
     pub overview: GroupOverview,
-    /// The partitions that it has offsets of, by topic and index; at most 20,000.
+    /// The partitions that the group has offsets for, sorted by topic and index; at most 20,000.
     pub partitions: Vec<GroupPartitionLag>,
-    /// Partitions for which the answer has no room. The overview includes them.
+    /// The number of partitions that did not fit in the response. The overview includes them.
     pub partitions_left_out: usize,
-    /// The last 20, newest first.
+    /// The last 20 rebalances, newest first.
     pub rebalances: Vec<Rebalance>,
     /// Nothing is known of rebalances before this time, in milliseconds since 1970.
     pub counted_since_ms: i64,
 }
 
-/// How far a group has come in one partition.
+/// A group's position and lag in one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GroupPartitionLag {
     pub topic: String,
     pub partition: i32,
-    /// The committed offset; of a share group, its start offset.
+    /// The committed offset, or the start offset for a share group.
     pub committed: i64,
     /// The high watermark.
     pub end: Option<i64>,
     pub lag: GroupLag,
 }
 
-/// One rebalance, or the absence of a static member, which needs none.
+/// One rebalance, or the absence of a static member that did not require a rebalance.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Rebalance {
     /// When it began, in milliseconds since 1970.
     pub at_ms: i64,
-    /// `None` while it goes on.
+    /// `None` while the rebalance is in progress.
     pub duration_ms: Option<i64>,
     /// False if all members kept their partitions without a rebalance.
     pub is_rebalance: bool,
-    /// The gravest of its causes, as a word for programs: `joined`, `left`, `max_poll_interval`, `session_expired`,
+    /// The most severe cause, as a machine-readable name: `joined`, `left`, `max_poll_interval`, `session_expired`,
     /// `slow_to_rejoin`, `slow_to_revoke`, `removed`, `fenced`, `subscription_changed`, `partitions_changed` and more.
     pub cause: String,
-    /// The cause is a fault of an application, not the normal life of a group.
+    /// The cause is an application fault, not part of the normal group lifecycle.
     pub is_fault: bool,
     /// The broker infers the cause, and the sentence says "probably".
     pub is_inferred: bool,
-    /// The cause in one sentence. It quotes what clients chose.
+    /// The cause in one sentence. It quotes client-supplied text.
     pub sentence: String,
     pub advice: Option<String>,
-    /// What else happened while it went on, a sentence each.
+    /// Other events during the rebalance, one sentence each.
     pub also: Vec<String>,
     /// The member that the sentence is about.
     pub member: Option<RebalanceMember>,
-    /// The client's own words (KIP-800).
+    /// The reason that the client supplied (KIP-800).
     pub reason: Option<String>,
-    /// The last member to join again or to give its partitions back, and how long the group waited for it.
+    /// The last member to rejoin or to revoke its partitions. `slowest_ms` is how long the group waited for it.
     pub slowest: Option<RebalanceMember>,
     pub slowest_ms: Option<i64>,
     /// Partitions, or tasks of a streams group, that went to a member which did not have them.
@@ -191,7 +191,7 @@ pub struct Rebalance {
     pub members: usize,
 }
 
-/// A member as a rebalance names it. Each name is cut to 200 bytes.
+/// A member involved in a rebalance. Each name is truncated to 200 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RebalanceMember {
     pub member_id: String,
@@ -200,7 +200,7 @@ pub struct RebalanceMember {
     pub host: String,
 }
 
-/// A coordinator asks the leader of partitions what lies behind the offsets of its groups. It needs ClusterAction.
+/// Sent by a coordinator to a partition leader to query the records after its groups' offsets. Requires ClusterAction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FindUnread {
     /// Topic, partition and the next offset to read.
@@ -213,16 +213,16 @@ impl AdminRequest for FindUnread {
     type Answer = Vec<Option<UnreadRecords>>;
 }
 
-/// What a log holds from one offset on. Spans of time are by the leader's clock.
+/// Describes a log's contents from a given offset onwards. Durations are measured on the leader's clock.
 #[derive(Clone, Copy, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UnreadRecords {
     pub start: i64,
     /// The high watermark.
     pub end: i64,
-    /// No record is left to read, though markers may be.
+    /// No records are left to read, although transaction markers may remain.
     pub is_empty: bool,
-    /// A record is left. If neither this nor `is_empty` is true, the leader has not looked yet.
+    /// At least one record is left to read. If neither this nor `is_empty` is true, the leader has not checked yet.
     pub has_record: bool,
     /// The age of the first record.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -230,10 +230,10 @@ pub struct UnreadRecords {
     /// The recent rate of writes to the partition, in offsets a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written_per_second: Option<f64>,
-    /// The time until `retention.ms` allows to delete the first record.
+    /// The time until `retention.ms` allows the first record to be deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub too_old_in_ms: Option<i64>,
-    /// The same for `retention.bytes`.
+    /// The time until `retention.bytes` allows the first record to be deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub too_much_in_ms: Option<i64>,
 }

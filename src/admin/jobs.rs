@@ -1,26 +1,26 @@
-//! Jobs to erase records and to change keys, their progress, and the keys of a node (decision 31). Pure.
+//! Erasure and key rotation jobs, their progress, and a node's encryption keys (decision 31). Pure.
 //!
-//! Invariant: no record key travels, only its hash under the salt of the job. Salts and hashes are 32 hexadecimal
-//! digits, since many readers of JSON round large numbers.
+//! Invariant: record keys are never transmitted, only their hashes under the job's salt. Salts and hashes are 32
+//! hexadecimal digits, because many JSON parsers round large numbers.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis};
 
-/// Most record keys in one job.
+/// The maximum number of record keys in one job.
 pub const JOB_KEYS_MAX: usize = 10_000;
 
-/// Gives a job. Any broker takes it. To erase needs Delete on the topic, and all that changes keys Alter on the
-/// cluster.
+/// Starts a job. Any broker accepts the request. Erasure requires Delete on the topic, and every action that changes
+/// encryption keys requires Alter on the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StartJob {
-    /// Random. A request with the salt of a job gets that job's id, so it may be sent again.
+    /// A random salt. A request with the salt of an existing job returns that job's ID, so it is safe to retry.
     pub salt: String,
     pub action: JobAction,
     /// Empty for `RotateRoot` and `RetireDeleted`.
     pub topic: String,
-    /// Of the record keys to erase.
+    /// The hashes of the record keys to erase.
     pub hashes: Vec<String>,
 }
 
@@ -30,7 +30,7 @@ impl AdminRequest for StartJob {
     type Answer = u32;
 }
 
-/// What a job asks for.
+/// The operation that a job performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum JobAction {
@@ -43,8 +43,8 @@ pub enum JobAction {
     RetireDeleted,
 }
 
-/// Asks one broker for a job, or for all. It leaves out the jobs of topics that the client may not describe;
-/// those without a topic need Describe on the cluster.
+/// Requests one job, or all jobs, from a broker. Jobs on topics that the client may not describe are omitted. Jobs
+/// without a topic require Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct JobsRequest {
     pub id: Option<u32>,
@@ -55,17 +55,17 @@ impl AdminRequest for JobsRequest {
     type Answer = JobList;
 }
 
-/// The answer of one broker.
+/// One broker's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobList {
     pub cluster_id: String,
-    /// This broker serves no record that a job up to this one erases.
+    /// This broker serves no record that is erased by a job with this ID or a lower one.
     pub in_effect: u32,
     pub orders: Vec<JobDetails>,
 }
 
-/// Asks one broker for some jobs, archived ones included, with the permissions of [`JobsRequest`].
+/// Requests a page of jobs, including archived ones, from a broker. Requires the same permissions as [`JobsRequest`].
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobPageRequest {
@@ -73,9 +73,9 @@ pub struct JobPageRequest {
     pub after: u32,
     /// Only the jobs of topics with one of these names or ids; empty for all.
     pub topics: Vec<String>,
-    /// Without it, salts, hashes and ends are left out.
+    /// If false, salts, hashes and end offsets are omitted.
     pub with_hashes: bool,
-    /// ClusterAction then does in place of Delete, so that a mirror needs no permission to change a topic.
+    /// Accepts ClusterAction in place of Delete, so that a mirror needs no permission to modify a topic.
     pub is_for_mirror: bool,
 }
 
@@ -94,35 +94,36 @@ pub struct JobPage {
     pub next: Option<u32>,
 }
 
-/// All that the cluster knows of a job: what a receipt is made of.
+/// Everything that the cluster knows about a job. Receipts are built from it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JobDetails {
     pub id: u32,
     pub action: JobAction,
     pub given_ms: WallMillis,
-    /// Name and id; both are empty if the job has no topic.
+    /// The topic's name. Both it and `topic_id` are empty if the job has no topic.
     pub topic: String,
     pub topic_id: String,
     /// How many record keys it erases.
     pub keys: usize,
-    /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic.
+    /// The salt and hashes can confirm a guessed key, so they are empty unless the client may delete the topic.
     pub salt: String,
     pub hashes: Vec<String>,
-    /// Records are erased below these ends, and in all earlier leader epochs.
+    /// Records are erased below these end offsets, and in all earlier leader epochs.
     pub ends: Vec<JobEnd>,
-    /// The nodes that have done their part, by id.
+    /// The nodes that have completed their part, by ID.
     pub nodes: Vec<(i32, JobWork)>,
-    /// Registered brokers that have not, each with true if it is fenced, and so probably away.
+    /// The registered brokers that have not completed their part. The flag is true if the broker is fenced, and
+    /// therefore probably unavailable.
     pub awaited: Vec<(i32, bool)>,
-    /// Brokers that left the cluster without having done it. Their disks were not reached.
+    /// Brokers that left the cluster without completing their part. Their disks were not processed.
     pub departed: Vec<i32>,
     pub tier: Option<JobWork>,
     pub awaits_tier: bool,
-    /// When nothing was awaited any more.
+    /// When the last outstanding part of the job completed.
     pub completed_ms: Option<WallMillis>,
 }
 
-/// Where a partition ended when an erasure was ordered.
+/// The end of a partition when an erasure was requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JobEnd {
     pub partition: PartitionIndex,
@@ -130,24 +131,24 @@ pub struct JobEnd {
     pub epoch: LeaderEpoch,
 }
 
-/// What a node, or the tier, has done of a job.
+/// The work that a node, or the tier, has done for a job.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobWork {
-    /// The controller sets it.
+    /// Set by the controller.
     pub at_ms: WallMillis,
     pub records_removed: u64,
-    /// The logs that a node went through, or the packs that were rewritten in the tier.
+    /// The number of logs that a node processed, or of packs that were rewritten in the tier.
     pub places: u64,
     /// The ids of the keys that were destroyed.
     pub keys_destroyed: Vec<u64>,
-    /// Of the tier: `ottla.tier.url` is no longer set, so nothing was done there.
+    /// For the tier only: `ottla.tier.url` is no longer set, so nothing was done there.
     pub is_given_up: bool,
     /// The fingerprint of the current root key; empty without one.
     pub root: String,
 }
 
-/// Asks one broker for the ends of the partitions of a topic that it leads. It needs Describe on the topic.
+/// Requests the end offsets of the partitions of a topic that a broker leads. Requires Describe on the topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LedEndsRequest {
     pub topic_id: String,
@@ -158,7 +159,7 @@ impl AdminRequest for LedEndsRequest {
     type Answer = Vec<JobEnd>;
 }
 
-/// Asks one broker how far its data is encrypted. It needs Describe on the cluster.
+/// Requests a broker's encryption status. Requires Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct KeysRequest {}
 
@@ -167,7 +168,7 @@ impl AdminRequest for KeysRequest {
     type Answer = NodeKeys;
 }
 
-/// The answer of one broker.
+/// One broker's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeKeys {
@@ -181,7 +182,7 @@ pub struct NodeKeys {
     pub tier_roots: Option<Vec<TierRootKey>>,
 }
 
-/// How many objects in the bucket one root key opens.
+/// How many objects in the bucket one root key decrypts.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TierRootKey {
@@ -195,10 +196,11 @@ pub struct TierRootKey {
 #[serde(default)]
 pub struct TopicEncryption {
     pub name: String,
-    /// Of the key for new data: the id of the job that brought it, or 0.
+    /// The generation of the key used for new data: the ID of the job that introduced it, or 0.
     pub generation: u32,
     pub logs: usize,
-    /// Those of them of which the disk may still hold plain bytes. 0: the topic is wholly encrypted on this broker.
+    /// The number of logs that may still have plaintext on disk. 0 means that the topic is fully encrypted on this
+    /// broker.
     pub logs_pending: usize,
 }
 

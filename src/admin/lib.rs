@@ -43,22 +43,22 @@ pub mod upgrade;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// A question to one node.
+/// An admin request to one node.
 pub trait AdminRequest: Serialize + DeserializeOwned + Send + Sync {
     /// Its name on the wire.
     const NAME: &'static str;
     type Answer: Serialize + DeserializeOwned + Send;
 }
 
-/// The answers of all brokers to one question.
+/// The responses of all brokers to one request.
 #[derive(Clone, Debug)]
 pub struct Gathered<T> {
-    /// By the id of the broker, ascending.
+    /// Sorted by ascending broker ID.
     pub answers: Vec<(i32, T)>,
     pub silent: Vec<SilentNode>,
 }
 
-/// A node whose facts are missing.
+/// A node whose response is missing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SilentNode {
     pub node: i32,

@@ -1,29 +1,29 @@
-//! How much the partitions that a node leads hold, and how much goes in and out. Pure.
+//! The size and throughput of the partitions that a node leads. Pure.
 //!
-//! A rate is the mean of the last 10 to 20 seconds. Bytes are those of batches as they are stored; copies to followers
-//! are not counted. Both questions need Describe on the topic.
+//! A rate is the mean over the last 10 to 20 seconds. Byte counts refer to batches as stored, and exclude replication
+//! to followers. Both requests require Describe on the topic.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
-/// Asks for the sums of every topic.
+/// Requests the totals of every topic.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct TopicLoadsRequest {}
 
-/// Asks for the partitions of one topic.
+/// Requests the load of each partition of one topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PartitionLoadsRequest {
     pub topic: String,
 }
 
-/// The sums of the partitions of a topic, on their leaders.
+/// Totals over a topic's partitions, measured on their leaders.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicLoad {
     pub bytes: u64,
-    /// Ends minus starts. Markers and compaction leave offsets without a record.
+    /// The sum of end offsets minus start offsets. Transaction markers and compaction leave offsets without a record.
     pub offsets: u64,
     pub bytes_in_per_s: f64,
     pub bytes_out_per_s: f64,
@@ -47,7 +47,7 @@ pub struct PartitionLoad {
 
 impl AdminRequest for TopicLoadsRequest {
     const NAME: &'static str = "topic-loads";
-    /// By the name of the topic.
+    /// By topic name.
     type Answer = Vec<(String, TopicLoad)>;
 }
 

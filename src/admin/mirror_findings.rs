@@ -1,4 +1,4 @@
-//! What is wrong with the partitions of a mirror, in the sentences that commands, pages and health share. Pure.
+//! Problems with a mirror's partitions, as messages shared by the CLI, the console and health checks. Pure.
 
 use std::fmt;
 use std::ops::Range;
@@ -6,30 +6,30 @@ use std::ops::Range;
 use crate::mirrors::{MirrorDetails, MirroredPartitionStatus, MirroredTopicStatus};
 use ottla_base::ids::{Offset, PartitionIndex};
 
-/// The gravest first.
+/// The kinds of problem, most severe first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MirrorTrouble {
-    /// Records have reached the source after a stop that was not forced.
+    /// Records reached the source after a cutover that was not forced.
     Late,
     Failed,
-    /// The last fetch has failed, and is tried again.
+    /// The last fetch failed and is being retried.
     Unfetched,
-    /// The source has records beyond a forced stop.
+    /// The source has records beyond a forced cutover.
     LeftBehind,
 }
 
-/// The trouble of one partition.
+/// A problem with one partition.
 #[derive(Clone, Debug)]
 pub struct MirrorFinding<'a> {
     pub trouble: MirrorTrouble,
     pub topic: &'a str,
     pub partition: PartitionIndex,
-    /// Without its last full stop.
+    /// The message, without its final full stop.
     pub text: String,
 }
 
 impl MirrorDetails {
-    /// At most one for each partition, the gravest first.
+    /// Returns at most one finding for each partition, most severe first.
     pub fn findings(&self) -> Vec<MirrorFinding<'_>> {
         let of_topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().filter_map(|it| topic.finding(it)));
         let mut findings = Vec::from_iter(of_topics);
@@ -39,7 +39,7 @@ impl MirrorDetails {
 }
 
 impl MirroredTopicStatus {
-    /// The gravest trouble of one of its partitions.
+    /// Returns the most severe problem of one of the topic's partitions.
     pub fn finding(&self, of: &MirroredPartitionStatus) -> Option<MirrorFinding<'_>> {
         let (trouble, text) = match (of.late_offsets(), &of.failure) {
             (Some(_), _) if of.stop_offset < Some(0) && self.is_forced => {
@@ -74,7 +74,7 @@ impl MirroredTopicStatus {
 }
 
 impl MirroredPartitionStatus {
-    /// The offsets that the source has beyond the stop.
+    /// The offsets that the source has beyond the cutover.
     pub fn late_offsets(&self) -> Option<Range<Offset>> {
         Some(self.stop_offset.unwrap_or(0).max(0)..self.late_end?)
     }
@@ -86,7 +86,7 @@ impl fmt::Display for MirrorFinding<'_> {
     }
 }
 
-/// `offset 7`, `offsets 7 to 9`: both ends are among them.
+/// Formats a range as `offset 7` or `offsets 7 to 9`, with both ends inclusive.
 pub fn offsets_text(offsets: &Range<Offset>) -> String {
     match offsets.end - 1 {
         last if last == offsets.start => format!("offset {last}"),

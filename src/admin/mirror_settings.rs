@@ -1,6 +1,7 @@
-//! The settings of topics that a mirror does not copy, for the mirror and for the check that foretells it. Pure.
+//! The topic settings that a mirror does not copy. Shared by the mirror and by the check that predicts its behaviour.
+//! Pure.
 
-/// The beginnings of keys that are about the source's brokers, its storage, its plugins or its own deliveries.
+/// Prefixes of keys that are specific to the source's brokers, storage, plugins or its own deliveries.
 const OF_THE_SOURCE: [&str; 10] = [
     "confluent.",
     "redpanda.",
@@ -20,12 +21,12 @@ pub fn is_of_the_source(key: &str) -> bool {
     OF_THE_SOURCE.iter().any(|start| key.starts_with(start)) && !is_validation.iter().any(|end| key.ends_with(end))
 }
 
-/// True for a key whose default follows from the size of a cluster. It is copied only where a topic sets it.
+/// True for a key whose default depends on the cluster size. It is copied only if the topic sets it explicitly.
 pub fn is_of_the_cluster(key: &str) -> bool {
     ["min.insync.replicas", "unclean.leader.election.enable"].contains(&key)
 }
 
-/// True for a key of tiering that Ottla shares with Kafka. It is copied if this cluster has a tier.
+/// True for a tiered storage key that Ottla shares with Kafka. It is copied if this cluster has a tier.
 pub fn is_of_the_tier(key: &str) -> bool {
     ["remote.storage.enable", "local.retention.ms", "local.retention.bytes"].contains(&key)
 }

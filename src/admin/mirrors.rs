@@ -1,7 +1,7 @@
-//! Mirrors of other clusters: the orders that steer them, and their state. The words are those of KIP-1279. Pure.
+//! Mirrors of other clusters: the commands that control them, and their state. Terminology follows KIP-1279. Pure.
 //!
-//! An order needs Alter on the cluster, and may be sent again when its answer is lost. The question needs Describe on
-//! the cluster, and names only topics and groups that the client may describe.
+//! A command requires Alter on the cluster, and is safe to retry if its response is lost. The status request requires
+//! Describe on the cluster, and lists only topics and groups that the client may describe.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
-/// Changes one mirror. Any broker takes it, and answers when the change is in its own metadata.
+/// Changes one mirror. Any broker accepts the command, and responds once the change is in its own metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MirrorCommand {
     pub mirror: String,
@@ -21,18 +21,18 @@ pub struct MirrorCommand {
 
 impl AdminRequest for MirrorCommand {
     const NAME: &'static str = "mirror-order";
-    /// The topics that it concerns; for `Start` those of the source that match now, which appear here soon after.
+    /// The affected topics. For `Start`, these are the source topics that match now, which appear here soon afterwards.
     type Answer = Vec<String>;
 }
 
-/// What an order does.
+/// The action that a mirror command performs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MirrorAction {
-    /// The broker connects to the source and notes its cluster id. Nothing is copied yet.
+    /// The broker connects to the source and records its cluster ID. Nothing is copied yet.
     Create(MirrorSource),
     /// Replaces the settings. The source must be the same cluster.
     Alter(MirrorSource),
-    /// Mirrors the matching topics, also those that are created later.
+    /// Mirrors the matching topics, including those that are created later.
     Start(TopicPatterns),
     /// The topics wait until the source is drained, and become writable together. With `force` they do not wait.
     Stop {
@@ -40,25 +40,26 @@ pub enum MirrorAction {
         force: bool,
     },
     Pause(TopicPatterns),
-    /// Ends a pause, or a stop that still waits.
+    /// Ends a pause, or cancels a cutover that is still waiting.
     Resume(TopicPatterns),
-    /// Goes on with failed partitions, and accepts the loss that their failures name.
+    /// Resumes failed partitions, accepting the data loss that their failures describe.
     Recover(TopicPatterns),
-    /// As `Start`, and the matching topics that the source has taken over from this cluster become mirrors of it. They
-    /// copy nothing before `DropDiverged`.
+    /// Like `Start`, but matching topics that the source has taken over from this cluster also become mirrors of it.
+    /// They copy nothing until `DropDiverged`.
     FailBack(TopicPatterns),
-    /// Lets these topics of a failback drop the records that the source never got.
+    /// Allows these topics in a failback to drop the records that the source never received.
     DropDiverged(Vec<String>),
-    /// Needs all topics stopped or deleted. It ends the watch for late records.
+    /// Deletes the mirror and stops watching for late records. All its topics must be cut over or deleted.
     Delete,
 }
 
-/// How the brokers reach the source, and what they copy. They resolve no placeholder and read no file of their own.
+/// How the brokers connect to the source, and what they copy. Brokers resolve no placeholders in it and read no local
+/// files.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorSource {
     pub settings: BTreeMap<String, String>,
-    /// The key stores and trust stores that the settings name, by their paths there.
+    /// The key stores and trust stores that the settings refer to, keyed by the paths used in the settings.
     pub files: BTreeMap<String, Vec<u8>>,
 }
 
@@ -77,7 +78,8 @@ pub struct TopicPatterns {
     pub exclude: Vec<String>,
 }
 
-/// Asks one broker. All know the mirrors and the states of their topics; each adds the partitions that it leads.
+/// Requests mirror status from one broker. Every broker knows the mirrors and their topic states, and adds the
+/// partitions that it leads.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct MirrorsRequest {}
 
@@ -97,7 +99,7 @@ impl AdminRequest for MembershipRequest {
     type Answer = bool;
 }
 
-/// The answer of one broker.
+/// One broker's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorsReport {
@@ -113,13 +115,13 @@ pub struct MirrorDetails {
     pub name: String,
     pub bootstrap_servers: String,
     pub source_cluster_id: String,
-    /// What was started. A stop of all topics ends it.
+    /// The topic patterns that were started. A cutover of all topics clears them.
     pub started: Vec<TopicPatterns>,
-    /// By name.
+    /// Sorted by name.
     pub topics: Vec<MirroredTopicStatus>,
-    /// What this broker has copied since its start.
+    /// The bytes that this broker has copied since it started.
     pub copied_bytes: u64,
-    /// Only from the broker that copies everything but the records.
+    /// Reported only by the broker that synchronizes everything other than records.
     pub sync: Option<MirrorSyncStatus>,
 }
 
@@ -142,24 +144,24 @@ pub struct MirroredTopicStatus {
     pub name: String,
     /// Never `Failed`: only partitions fail.
     pub state: MirrorState,
-    /// It was stopped with `force`, or is about to be.
+    /// The topic was cut over with `force`, or is about to be.
     pub is_forced: bool,
-    /// `None` unless it is in a failback, and does not copy yet.
+    /// `None` unless the topic is in a failback and is not copying yet.
     pub failback: Option<FailbackPhase>,
-    /// All of them, by index.
+    /// All partitions, by index.
     pub partitions: Vec<MirroredPartitionStatus>,
 }
 
-/// How far the failback of a topic is.
+/// The phase of a topic's failback.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailbackPhase {
-    /// The topic is closed, and gets the erasures of the source.
+    /// The topic is closed, and the source's erasures are applied to it.
     #[default]
     Erasing,
-    /// It waits until the records that have diverged are saved.
+    /// The topic waits until the diverged records are saved.
     Saving,
-    /// Groups are set back, and the mirror takes over ACLs, quotas and users.
+    /// Group offsets are rewound, and the mirror takes over ACLs, quotas and users.
     Resetting,
     Truncating,
 }
@@ -170,43 +172,44 @@ pub enum FailbackPhase {
 pub struct MirroredPartitionStatus {
     pub partition: PartitionIndex,
     pub state: MirrorState,
-    /// Why it has failed and what helps, in sentences.
+    /// The cause of the failure and its remedy, in sentences.
     pub failure: Option<String>,
-    /// Where the copy ended at the stop; -1 if it had no leader then.
+    /// The end offset of the copy at cutover; -1 if the partition had no leader then.
     pub stop_offset: Option<Offset>,
-    /// The source's end, once that is beyond `stop_offset`: the records between are not here. After a stop that was not
-    /// forced, this is the alarm.
+    /// The source's end offset, once it exceeds `stop_offset`. The records in between are missing from this cluster.
+    /// After a cutover that was not forced, this is the alarm condition.
     pub late_end: Option<Offset>,
-    /// Only from its leader, and not after the stop.
+    /// Reported only by the partition's leader, and not after the cutover.
     pub progress: Option<MirrorProgress>,
 }
 
-/// How far a leader is.
+/// A leader's mirroring progress.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorProgress {
     pub high_watermark: Offset,
-    /// The source's high watermark when it last answered; `None` if it has not answered this leader.
+    /// The source's high watermark in its last response; `None` if it has not responded to this leader.
     pub source_end: Option<Offset>,
-    /// The offsets that are missing here; `None` while the source does not answer, and during a pause.
+    /// The number of offsets not yet copied; `None` while the source does not respond, and during a pause.
     pub lag: Option<i64>,
-    /// How long ago the copy was last at the source's end, or else when this broker began with it.
+    /// The time since the copy last reached the source's end, or otherwise since this broker began to mirror the
+    /// partition.
     pub behind_ms: u64,
     /// The first offset of a transaction that is open in the copy.
     pub open_transaction: Option<Offset>,
-    /// Why the last fetch failed. It is tried again.
+    /// Why the last fetch failed. The fetch is retried.
     pub error: Option<String>,
     /// Offsets that the source deleted during the first copy, before they were fetched.
     pub skipped: i64,
-    /// What retention would delete after the stop.
+    /// What retention would delete after the cutover.
     pub expiring: Option<RetentionForecast>,
-    /// In [`FailbackPhase::Saving`], the offsets that the source never got, once all of them can be read.
+    /// In [`FailbackPhase::Saving`], the offsets that the source never received, once all of them can be read.
     pub diverged: Option<Range<Offset>>,
-    /// With it, the first offset of the transactions that the source aborted when it took over.
+    /// Set together with `diverged`: the first offset of the transactions that the source aborted when it took over.
     pub aborted_from: Option<Offset>,
 }
 
-/// What the first check of retention would delete from one log.
+/// What the first retention check would delete from one log.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RetentionForecast {
@@ -217,7 +220,7 @@ pub struct RetentionForecast {
 }
 
 impl RetentionForecast {
-    /// How many of the offsets a group has not read that has committed this one.
+    /// How many of these offsets are unread by a group whose committed offset is `committed`.
     pub fn unread(&self, committed: Offset) -> i64 {
         (self.offsets.end - committed.max(self.offsets.start)).max(0)
     }
@@ -232,17 +235,17 @@ impl RetentionForecast {
     }
 }
 
-/// The copying of topics, settings, ACLs, quotas and group offsets.
+/// The status of synchronizing topics, settings, ACLs, quotas and group offsets.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorSyncStatus {
-    /// How long ago the source last answered; `None` if not since this broker took over.
+    /// How long ago the source last responded; `None` if it has not since this broker took over.
     pub answered_ms: Option<u64>,
     /// The groups whose offsets are copied.
     pub groups: usize,
     /// What the last round could not copy, or left out. At most 1,000.
     pub notices: Vec<MirrorNotice>,
-    /// What the stop waits for, if one is under way.
+    /// What the cutover is waiting for, if one is in progress.
     pub stop_waits_for: Option<MirrorNotice>,
 }
 
@@ -254,7 +257,7 @@ pub struct MirrorNotice {
     pub area: String,
     /// False for what is left out on purpose.
     pub is_error: bool,
-    /// Something of the source is missing here, and not only for a moment.
+    /// Something from the source is missing in this cluster, and not just temporarily.
     pub is_incomplete: bool,
     pub topic: Option<String>,
     pub group: Option<String>,
@@ -263,7 +266,7 @@ pub struct MirrorNotice {
 }
 
 impl MirrorState {
-    /// The word of KIP-1279.
+    /// The state's name in KIP-1279.
     pub fn word(self) -> &'static str {
         ["MIRRORING", "PAUSED", "STOPPING", "STOPPED", "FAILED"][self as usize]
     }

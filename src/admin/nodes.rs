@@ -1,4 +1,4 @@
-//! The state of one node, its last hour, and what it knows of the cluster. Pure.
+//! The status of one node, its metrics for the last hour, and its view of the cluster. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,17 @@ use ottla_base::ids::{Offset, WallMillis};
 
 /// The time between two points of a history.
 pub const HISTORY_STEP_MS: i64 = 10_000;
-/// An hour.
+/// One hour of history.
 pub const HISTORY_POINTS_MAX: usize = 360;
-/// Partitions that a [`TroubledPartitions`] names, each of another topic; the others are counted.
+/// The maximum number of partitions that a [`TroubledPartitions`] lists, each from a different topic. The rest are only
+/// counted.
 const PARTITIONS_NAMED_MAX: usize = 5;
 
-/// Asks a node how it is.
+/// Requests a node's status.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeStatusRequest {
-    /// Without it, the history has only its newest points.
+    /// If false, the history contains only its newest points.
     pub with_history: bool,
 }
 
@@ -47,7 +48,7 @@ pub struct LastBackup {
     pub age_ms: Option<i64>,
 }
 
-/// The answer of one node.
+/// One node's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
@@ -55,33 +56,34 @@ pub struct NodeReport {
     /// Oldest first.
     pub history: Vec<HistoryPoint>,
     pub cluster: ClusterSurvey,
-    /// `None` while the node hears of no leader that most voters answer.
+    /// `None` while the node knows of no leader that a majority of voters responds to.
     pub quorum: Option<QuorumDiagnostics>,
-    /// Those of the last quorum that the node has heard of.
+    /// The voters of the last quorum that the node knew of.
     pub voters: Vec<i32>,
 }
 
-/// What only a node itself knows.
+/// Status that only the node itself knows.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeDiagnostics {
     pub version: String,
     pub is_controller: bool,
     pub uptime_ms: i64,
-    /// Why `/health/ready` says no.
+    /// Why `/health/ready` reports that the node is not ready.
     pub not_ready: Option<String>,
     pub conditions: Vec<NodeCondition>,
-    /// By what the node saw last; `/health/may-stop` asks the voters anew.
+    /// Based on the node's last observation, whereas `/health/may-stop` queries the voters again.
     pub seems_safe_to_restart: bool,
-    /// Why it is not safe, or else what a restart costs whenever it is made. Not safe without a reason is unknown.
+    /// Why a restart is not safe, or otherwise what a restart costs regardless of its timing. "Not safe" without a
+    /// reason means unknown.
     pub restart_notes: Vec<String>,
     pub connections: u64,
-    /// Resident; `None` where the system does not tell.
+    /// Resident memory; `None` if the operating system does not report it.
     pub memory_bytes: Option<u64>,
     pub disks: Vec<DiskStatus>,
 }
 
-/// A condition of health that holds.
+/// An active health condition.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeCondition {
@@ -99,12 +101,12 @@ pub struct NodeCondition {
 pub struct DiskStatus {
     pub path: String,
     pub is_offline: bool,
-    /// It refuses records for want of space.
+    /// The directory rejects records because it lacks free space.
     pub is_full: bool,
-    /// Of its file system.
+    /// The size of the directory's file system.
     pub total_bytes: Option<u64>,
     pub free_bytes: Option<u64>,
-    /// The bytes of the replicas in it, and their number.
+    /// The total size of the replicas in the directory.
     pub log_bytes: u64,
     pub replicas: usize,
 }
@@ -114,32 +116,32 @@ pub struct DiskStatus {
 #[serde(default)]
 pub struct HistoryPoint {
     pub at_ms: WallMillis,
-    /// Each per second. Copies to followers are not among the bytes and records.
+    /// All rates are per second. Byte and record rates exclude replication to followers.
     pub bytes_in: f32,
     pub bytes_out: f32,
     pub records_in: f32,
     pub records_out: f32,
-    /// Also those of other nodes.
+    /// Includes requests from other nodes.
     pub requests: f32,
-    /// Error codes in responses, also such as clients retry.
+    /// Error codes in responses, including those that clients retry.
     pub errors: f32,
-    /// Estimated from the buckets of a histogram; 0 if there was nothing to time.
+    /// Estimated from histogram buckets; 0 if there were no samples.
     pub produce_p50_ms: f32,
     pub produce_p99_ms: f32,
     pub sync_p99_ms: f32,
 }
 
-/// What the metadata says of brokers and partitions.
+/// A summary of the brokers and partitions in the metadata.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterSurvey {
     /// Of two surveys, the one with the higher offset is the newer.
     pub metadata_offset: Offset,
     pub brokers: BTreeMap<i32, SurveyedBroker>,
-    /// Without the internal topics.
+    /// Excludes internal topics.
     pub topics: usize,
     pub partitions: usize,
-    /// These three include the internal topics. A partition is in the first that fits.
+    /// This field and the next two include internal topics. A partition is counted in the first category that applies.
     pub offline: TroubledPartitions,
     pub under_min_isr: TroubledPartitions,
     pub under_replicated: TroubledPartitions,
@@ -151,24 +153,24 @@ pub struct ClusterSurvey {
 pub struct SurveyedBroker {
     pub address: Option<String>,
     pub rack: Option<String>,
-    /// Also true if it is not registered.
+    /// Also true if the broker is not registered.
     pub is_fenced: bool,
     pub is_stopping: bool,
     pub led: usize,
     pub hosted: usize,
 }
 
-/// The partitions that have one kind of trouble.
+/// The partitions that have one kind of problem.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TroubledPartitions {
     pub count: usize,
-    /// The brokers whose replicas they miss, with the number of those replicas.
+    /// The brokers whose replicas are missing from these partitions, with the number of such replicas.
     pub missing: BTreeMap<i32, usize>,
     pub named: Vec<TroubledPartition>,
 }
 
-/// One partition with trouble.
+/// One partition with a problem.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TroubledPartition {
@@ -197,14 +199,14 @@ pub struct QuorumMemberStatus {
     /// Where a voter listens, if the quorum knows.
     pub address: Option<String>,
     pub answers: bool,
-    /// How long ago the leader has heard of it; `None` if not since it was elected.
+    /// How long ago the leader last heard from this member; `None` if it has not since the election.
     pub heard_ms: Option<i64>,
     /// The committed entries that it lacks.
     pub behind: Option<i64>,
 }
 
 impl TroubledPartitions {
-    /// Counts a partition, and names it if it is the first of its topic.
+    /// Counts a partition, and lists it if it is the first of its topic.
     pub fn note(
         &mut self,
         (topic, partition): (&str, i32),
@@ -220,7 +222,7 @@ impl TroubledPartitions {
 }
 
 impl HistoryPoint {
-    /// Joins the point of another node at the same time: counts add up, and a time is that of the slower node.
+    /// Merges another node's point for the same time. Counts are added, and latencies are those of the slower node.
     pub fn join(&mut self, other: &HistoryPoint) {
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;

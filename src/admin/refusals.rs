@@ -1,10 +1,10 @@
-//! The requests that a node has refused, with their reasons.
+//! The requests that a node has rejected, with their reasons.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 
-/// Asks for the refusals of a node: all with Describe on the cluster, else those of the asker's own principal.
+/// Requests a node's refusals: all of them with Describe on the cluster, otherwise those of the caller's own principal.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct RefusalsRequest {}
 
@@ -18,9 +18,9 @@ impl AdminRequest for RefusalsRequest {
 pub struct NodeRefusals {
     /// When the node began to count.
     pub since_ms: i64,
-    /// False if only the asker's own are shown.
+    /// False if only the caller's own refusals are shown.
     pub is_everybodys: bool,
-    /// Refusals that had no place in the table, or have lost it.
+    /// The number of refusals that did not fit in the table or were evicted from it.
     pub left_out: u64,
     pub refusals: Vec<RefusedRequest>,
 }
@@ -29,12 +29,13 @@ pub struct NodeRefusals {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RefusedRequest {
-    /// Such as `User:alice`; empty for a client that has not logged in.
+    /// Such as `User:alice`; empty for a client that has not authenticated.
     pub principal: String,
     pub client_id: String,
     /// Kafka's name of the API, the name of an HTTP service, or `Connection`.
     pub api: String,
-    /// As in ACLs, such as `TOPIC`; empty without a resource. A failed login has the `USER` that it named.
+    /// The resource type as in ACLs, such as `TOPIC`; empty without a resource. A failed authentication has the `USER`
+    /// that it named.
     pub resource_type: String,
     pub resource: String,
     /// Kafka's name of the error, or a name of that form where the client gets no error code.
@@ -44,20 +45,20 @@ pub struct RefusedRequest {
     pub last_ms: i64,
     pub hosts: Vec<String>,
     pub nodes: Vec<i32>,
-    /// Why the last one was refused, without a final full stop.
+    /// Why the last request was rejected, without a final full stop.
     pub reason: String,
-    /// Each is enough by itself.
+    /// Alternative remedies. Each is sufficient by itself.
     pub remedies: Vec<RefusalRemedy>,
-    /// True if ACLs were the reason, and they allow it by now. There are no remedies then.
+    /// True if ACLs denied the request but now allow it. There are no remedies in that case.
     pub is_allowed_now: bool,
 }
 
-/// Commands that together end a refusal.
+/// Commands that together resolve a refusal.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RefusalRemedy {
     /// Such as `To let it produce`.
     pub purpose: String,
-    /// Lines for a shell, in which the words of clients are quoted.
+    /// Shell command lines, in which client-supplied values are quoted.
     pub commands: Vec<String>,
 }

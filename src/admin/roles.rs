@@ -1,31 +1,33 @@
-//! What DescribeAcls does not tell of roles: which memberships count, and the settings that bear on them.
+//! Role information that DescribeAcls does not report: which memberships are effective, and the settings that affect
+//! them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 
-/// So many memberships without effect are named in one answer, and so many bytes of their names.
+/// The maximum number of ineffective memberships listed in one response. `DORMANT_BYTES_MAX` limits the size of their
+/// names.
 pub const DORMANT_MAX: usize = 10_000;
 pub const DORMANT_BYTES_MAX: usize = 512 << 10;
 
-/// Needs Describe on the cluster, and an authorizer.
+/// Requests the status of roles. Requires Describe on the cluster, and an authorizer.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct RolesRequest {
-    /// A principal such as `User:alice` to tell about.
+    /// A principal to report on, such as `User:alice`.
     pub principal: Option<String>,
 }
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct RoleDetails {
-    /// Roles and their members that an older release has stored, and that do not count.
+    /// Memberships, as role and member, that an older release stored and that have no effect.
     pub dormant: Vec<(String, String)>,
-    /// How many of those there are, whether they are named or not.
+    /// The total number of ineffective memberships, whether listed or not.
     pub dormant_count: usize,
     /// `allow.everyone.if.no.acl.found`.
     pub allows_without_acl: bool,
     /// True if a listener of this node takes groups from tokens.
     pub reads_groups: bool,
-    /// The roles of which the principal of the question is a member that counts.
+    /// The roles in which the requested principal has an effective membership.
     pub roles: Vec<String>,
     /// True if `super.users` names that principal.
     pub is_super_user: bool,

@@ -1,4 +1,4 @@
-//! What one Ottla cluster asks another that it mirrors, beyond Kafka's APIs (decision 28). Pure.
+//! Requests beyond Kafka's APIs that an Ottla cluster sends to the Ottla cluster that it mirrors (decision 28). Pure.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::AdminRequest;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
-/// Asks what a cluster has taken over from the one with this ID. It needs Describe on the cluster.
+/// Requests what a cluster has taken over from the cluster with this ID. Requires Describe on the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TakeoverRequest {
     pub cluster_id: String,
@@ -18,35 +18,35 @@ impl AdminRequest for TakeoverRequest {
     type Answer = Takeover;
 }
 
-/// The stopped mirrors of a cluster.
+/// The mirrors of a cluster that have been cut over.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Takeover {
-    /// Also those that were copied from other clusters; their IDs tell them apart.
+    /// Includes topics that were copied from other clusters, which their IDs distinguish.
     pub topics: Vec<TakenTopic>,
-    /// The IDs of the originals of the topics that are being copied.
+    /// The source topic IDs of the topics that are being copied.
     pub following: Vec<u128>,
-    /// Those that were stopped and then deleted.
+    /// Topics that were cut over and then deleted.
     pub deleted: Vec<TakenTopic>,
-    /// The ACLs, quotas and users that were copied, as the mirror notes them.
+    /// The ACLs, quotas and users that were copied, as the mirror records them.
     pub copies: Vec<String>,
 }
 
-/// A topic that was mirrored, and is stopped.
+/// A mirrored topic that has been cut over.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TakenTopic {
     pub name: String,
-    /// Its ID, and that of the topic that it copied.
+    /// The topic's ID. `source_id` is the ID of the topic that it copied.
     pub id: u128,
     pub source_id: u128,
     /// By partition, where the copy ended, and the first epoch in which clients could write.
     pub stops: Vec<(Offset, LeaderEpoch)>,
-    /// All its own records were written after this time.
+    /// All of the topic's own records were written after this time.
     pub caught_up_ms: WallMillis,
 }
 
-/// Asks for the SCRAM credentials of all users. It needs ClusterAction, with which brokers read them too.
+/// Requests the SCRAM credentials of all users. Requires ClusterAction, which also lets brokers read them.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct CredentialsRequest {}
 
@@ -55,7 +55,7 @@ impl AdminRequest for CredentialsRequest {
     type Answer = Vec<UserCredential>;
 }
 
-/// What a broker stores of one password.
+/// The SCRAM credential that a broker stores for one password.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserCredential {
     pub user: String,

@@ -1,14 +1,14 @@
-//! Where the records of topics are: on the brokers or in the tier, and whether they are encrypted. Pure.
+//! Where topics' records are stored, on the brokers or in the tier, and whether they are encrypted. Pure.
 //!
-//! A node tells of the partitions that it leads, and only of topics that use the tier or are encrypted. Each topic
-//! needs Describe on it, and the bucket needs Describe on the cluster.
+//! A node reports the partitions that it leads, and only for topics that use the tier or are encrypted. Each topic
+//! requires Describe on that topic, and the bucket requires Describe on the cluster.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex};
 
-/// Asks for the sums of every topic, or for one topic with its partitions.
+/// Requests the totals of every topic, or one topic with its partitions.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TierRequest {
@@ -20,15 +20,15 @@ impl AdminRequest for TierRequest {
     type Answer = TierReport;
 }
 
-/// The answer of one node.
+/// One node's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TierReport {
     /// `None` without a tier.
     pub bucket: Option<BucketStatus>,
-    /// By the name of the topic.
+    /// By topic name.
     pub topics: Vec<(String, TopicTierStatus)>,
-    /// Those of the topic that was asked for, if it uses the tier.
+    /// The partitions of the requested topic, if it uses the tier.
     pub partitions: Vec<PartitionTierStatus>,
 }
 
@@ -38,16 +38,16 @@ pub struct TierReport {
 pub struct BucketStatus {
     /// Its address, without secrets.
     pub place: String,
-    /// The objects with records, and their size.
+    /// The number of objects that contain records. `bytes` is their total size.
     pub objects: u64,
     pub bytes: u64,
-    /// Those of `bytes` that no partition needs any more.
+    /// The part of `bytes` that no partition needs any more.
     pub dead_bytes: u64,
     /// Known only to the broker that writes restore points, and only once it has written one.
     pub restore_point_age_ms: Option<i64>,
 }
 
-/// The sums of a topic's partitions, on their leaders.
+/// Totals over a topic's partitions, measured on their leaders.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicTierStatus {
@@ -63,26 +63,26 @@ pub struct TopicTierStatus {
 #[serde(default)]
 pub struct PartitionTierStatus {
     pub partition: PartitionIndex,
-    /// The first offset, in whichever tier.
+    /// The first offset, whether local or in the tier.
     pub start: Offset,
     /// The first offset on the leader's disk.
     pub local_start: Offset,
-    /// The offset behind the last one in the tier; `None` while nothing is there.
+    /// The offset after the last one in the tier; `None` while the tier holds nothing.
     pub tier_end: Option<Offset>,
     #[serde(flatten)]
     pub sizes: TierSizes,
 }
 
-/// How much is where. A record that was uploaded and has not left the disk yet counts in both places.
+/// Local and tiered sizes. A record that was uploaded but is still on disk is counted in both.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TierSizes {
-    /// Of one replica.
+    /// The size of one replica on disk.
     pub local_bytes: u64,
     pub tier_bytes: u64,
-    /// Not uploaded yet; not measured for a copy.
+    /// The bytes not uploaded yet. Not measured for a topic that is only copied to the tier.
     pub lag_bytes: u64,
-    /// For how long the oldest of these has been due; 0 if none is.
+    /// How long the oldest pending bytes have been due for upload; 0 if none are due.
     pub lag_ms: i64,
 }
 
@@ -96,7 +96,7 @@ pub enum TierMode {
     ReadOnly,
     /// `ottla.tier.fetch.back`.
     FetchingBack,
-    /// It is compacted, and the tier has a copy for a restore.
+    /// The topic is compacted, and the tier has a copy for restores.
     Copied,
     #[default]
     #[serde(other)]
@@ -114,7 +114,7 @@ impl TierSizes {
 }
 
 impl TierMode {
-    /// For a table.
+    /// The label shown in tables.
     pub fn word(self) -> &'static str {
         match self {
             TierMode::Tiered => "tiered",
@@ -126,7 +126,7 @@ impl TierMode {
     }
 }
 
-/// Starts a rebuild of the manifest from the bucket, or asks how far it is. It needs Alter on the cluster.
+/// Starts a rebuild of the manifest from the bucket, or queries its progress. Requires Alter on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RebuildTier {

@@ -1,14 +1,14 @@
-//! Open transactions, as the leaders of their partitions and as their coordinators know them. Pure.
+//! Open transactions, as seen by partition leaders and by transaction coordinators. Pure.
 
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
 
-/// The most that a leader names; it prefers those that have been idle for longest.
+/// The maximum number of open writes that a leader lists. It prefers those that have been idle longest.
 pub const UNSTABLE_WRITES_MAX: usize = 5000;
 
-/// Asks a broker for the open transactions in the partitions that it leads. The client needs Read on a topic, as for
+/// Requests the open transactions in the partitions that a broker leads. The client needs Read on a topic, as for
 /// DescribeProducers, or Describe on both the topic and the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -17,7 +17,7 @@ pub struct UnstableWritesRequest {
     pub topics: Option<Vec<String>>,
 }
 
-/// The answer of one leader.
+/// One leader's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UnstableWrites {
@@ -33,7 +33,7 @@ pub struct UnstableWrite {
     pub partition: PartitionIndex,
     pub producer_id: ProducerId,
     pub producer_epoch: i16,
-    /// Of the producer's last marker here; -1 before the first.
+    /// The coordinator epoch of the producer's last marker in this partition; -1 before the first marker.
     pub coordinator_epoch: i32,
     pub first_offset: Offset,
     /// The time since the producer's last batch here, by the leader's clock.
@@ -43,19 +43,20 @@ pub struct UnstableWrite {
     pub end: Offset,
 }
 
-/// Asks a broker which of these producers have a transaction under way that it coordinates.
+/// Queries which of these producers have an ongoing transaction that the broker coordinates.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TransactionOwnersRequest {
     pub producer_ids: Vec<ProducerId>,
 }
 
-/// The answer of one coordinator.
+/// One coordinator's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TransactionOwners {
     pub owners: Vec<TransactionOwner>,
-    /// The partitions of `__transaction_state` for which the answer is complete, and how many that topic has.
+    /// The partitions of `__transaction_state` for which the response is complete. `shard_count` is that topic's
+    /// partition count.
     pub shards: Vec<PartitionIndex>,
     pub shard_count: usize,
 }
@@ -67,13 +68,13 @@ pub struct TransactionOwner {
     pub producer_id: ProducerId,
     /// `None` for a client without Describe on the transactional id.
     pub transactional_id: Option<String>,
-    /// By Kafka's name: `Ongoing`, `PrepareCommit` or `PrepareAbort`.
+    /// Kafka's name for the state: `Ongoing`, `PrepareCommit` or `PrepareAbort`.
     pub state: String,
     /// The time since it began, by the coordinator's clock.
     pub age_ms: i64,
-    /// `None` if it has none, because it takes part in a two-phase commit.
+    /// `None` if the transaction has no timeout because it takes part in a two-phase commit.
     pub timeout_ms: Option<i64>,
-    /// Its partitions, by the topics that the client may describe.
+    /// The transaction's partitions by topic, limited to the topics that the client may describe.
     pub topics: Vec<(String, Vec<PartitionIndex>)>,
 }
 

@@ -1,6 +1,6 @@
-//! ACLs and their filters as the protocol has them.
+//! Converts ACLs and ACL filters from their wire protocol representation.
 //!
-//! Invariant: pure. Sentences are Kafka's (`AclControlManager`), because the tools print them.
+//! Invariant: pure. Error messages match Kafka's (`AclControlManager`), because the tools print them.
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -9,15 +9,15 @@ use ottla_security::acl::{
     Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
 
-/// The number that stands for everything in a filter.
+/// The code that matches any value in a filter.
 const ANY: i8 = 1;
-/// The pattern type of a filter that finds what applies to a name.
+/// The pattern type of a filter that matches every ACL that applies to a resource name.
 const MATCH: i8 = 2;
 
-/// What the tools are told where no authorizer is configured.
+/// The error message returned when no authorizer is configured.
 pub const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-/// The numbers in a request.
+/// The numeric codes of an ACL or ACL filter in a request.
 pub struct AclNumbers {
     pub resource_type: i8,
     pub pattern_type: i8,
@@ -29,7 +29,7 @@ fn invalid(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
-/// The words of the numbers that no ACL may have, as Java prints them.
+/// Returns the name, as Java prints it, of a code that is not allowed in an ACL.
 fn unusable(code: i8) -> &'static str {
     match code {
         ANY => "ANY",
@@ -38,7 +38,7 @@ fn unusable(code: i8) -> &'static str {
     }
 }
 
-/// An ACL that a request asks for.
+/// Parses an ACL from a request.
 pub fn acl(numbers: &AclNumbers, name: &str, principal: &str, host: &str) -> Result<Acl, ApiError> {
     let refused = |what: &str, code: i8| invalid(format!("Invalid {what} {}", unusable(code)));
     let AclNumbers { resource_type, pattern_type, operation, permission } = *numbers;
@@ -58,7 +58,7 @@ pub fn acl(numbers: &AclNumbers, name: &str, principal: &str, host: &str) -> Res
     })
 }
 
-/// A filter of a request.
+/// Parses an ACL filter from a request.
 pub fn filter(
     numbers: &AclNumbers,
     name: Option<&StrBytes>,

@@ -1,7 +1,7 @@
-//! Changes of settings, for AlterConfigs and IncrementalAlterConfigs (`ConfigAdminManager`).
+//! Config changes for AlterConfigs and IncrementalAlterConfigs (`ConfigAdminManager`).
 //!
-//! The broker that receives a request validates changes of its own settings and loggers, because it alone knows which
-//! values are in force. The controller decides everything else, and takes changes for any broker.
+//! The broker that receives a request validates changes to its own settings and loggers, because only it knows the
+//! effective values. The controller decides everything else, and accepts changes for any broker.
 //!
 //! Invariant: a resource that occurs twice in a request is not changed.
 
@@ -25,7 +25,7 @@ use ottla_metadata::{
     Alteration, CORDONED_DIRS, ClusterImage, ResourceKind, SettingAlteration, SettingChange, SettingMap,
 };
 
-/// The changes that a request wants for one resource.
+/// The requested changes to one resource.
 #[derive(Clone, Copy)]
 pub struct RequestedAlteration<'a> {
     pub kind: i8,
@@ -35,7 +35,7 @@ pub struct RequestedAlteration<'a> {
     pub replace: bool,
 }
 
-/// Makes the changes that are well formed; results in the order of `asked`.
+/// Applies the well-formed changes. The results are in the same order as `asked`.
 pub async fn alter(
     ctx: &Context,
     requested: &[RequestedAlteration<'_>],
@@ -51,7 +51,7 @@ pub async fn alter(
         let changes = read_changes(requested)?;
         if requested.kind == resource::BROKER_LOGGER {
             check_loggers_name(requested.name, ctx.services.node)?;
-            // The line comes first, because the change may silence it.
+            // Log the change before applying it, because the new level may suppress the log line.
             ctx.services.loggers.alter(requested.configs, true)?;
             let level = |one: &AlterableConfig| format!("{}={}", &*one.name, one.value.as_deref().unwrap_or("unset"));
             let levels = listed(requested.configs.iter().map(level));
@@ -85,7 +85,7 @@ pub async fn alter(
     checked.into_iter().map(result).collect()
 }
 
-/// Has the controller decide: this node, or another one.
+/// Submits the changes to the active controller, which may be this node or another one.
 async fn decide(
     ctx: &Context,
     accepted: Vec<(RequestedAlteration<'_>, SettingAlteration)>,
@@ -122,7 +122,7 @@ async fn decide(
     }
 }
 
-/// Refuses stores of keys and certificates, and login settings, that new connections of this broker could not use.
+/// Rejects key stores, trust stores and authentication settings that new connections to this broker could not use.
 async fn check_stores(ctx: &Context, image: &ClusterImage, requested: &SettingAlteration) -> Result<(), ApiError> {
     let services = &ctx.services;
     let is_own = requested.kind == ResourceKind::Broker && !requested.name.is_empty() && !ctx.connection.controller;
@@ -144,14 +144,14 @@ fn repeated<'a>(requested: &[RequestedAlteration<'a>]) -> BTreeSet<(i8, &'a str)
     requested.iter().map(|requested| (requested.kind, requested.name)).filter(|key| !seen.insert(*key)).collect()
 }
 
-/// The operations on one resource, if they are well formed.
+/// Parses the operations on one resource, and fails if they are malformed.
 fn read_changes(requested: &RequestedAlteration<'_>) -> Result<Vec<(String, SettingChange)>, ApiError> {
     match requested.kind {
         resource::TOPIC => changes(requested.configs, topic_row),
         resource::BROKER => broker_changes(requested.configs),
         resource::CLIENT_METRICS => changes(requested.configs, subscription_row),
         resource::GROUP => changes(requested.configs, group_row),
-        // Loggers have their own operations; only the form is checked here.
+        // Loggers have their own operations, so only well-formedness is checked here.
         resource::BROKER_LOGGER => check_form(requested.configs).map(|()| Vec::new()),
         kind => {
             check_form(requested.configs)?;
@@ -160,7 +160,7 @@ fn read_changes(requested: &RequestedAlteration<'_>) -> Result<Vec<(String, Sett
     }
 }
 
-/// The change of one resource. The controller checks whether the resulting settings are valid.
+/// Builds the alteration for one resource. The controller checks whether the resulting settings are valid.
 fn alteration(
     ctx: &Context,
     image: &ClusterImage,
@@ -222,20 +222,20 @@ fn check_this_broker(name: &str, node: BrokerId) -> Result<(), ApiError> {
 fn check_loggers_name(name: &str, node: BrokerId) -> Result<(), ApiError> {
     match name.parse::<i32>() {
         Ok(id) if id == node.0 => Ok(()),
-        // Kafka names its own id twice.
+        // Kafka's message also prints the node's own ID twice.
         Ok(_) => Err(invalid(&format!("Unexpected node id. Expected {node}, but received {node}"))),
         Err(_) => Err(invalid(&format!("Node id must be an integer, but it is: {name}"))),
     }
 }
 
-/// Refuses values that a running broker cannot apply. The error is `InvalidRequest` as in Kafka (KAFKA-13609); tools
+/// Rejects values that a running broker cannot apply. The error is `InvalidRequest` as in Kafka (KAFKA-13609); tools
 /// rely on it.
 fn check_dynamic(config: &Config, scope: DynamicScope, next: &SettingMap) -> Result<(), ApiError> {
     config.check_broker_dynamic(scope, next).map_err(|why| invalid(&why))
 }
 
-/// A controller does not know the directories of brokers. Asked directly, it removes entries of `cordoned.log.dirs` and
-/// adds none (`ConfigurationControlManager.isCordonedLogDirsInvalid`).
+/// A controller does not know the brokers' log directories, so a request sent directly to it may remove entries from
+/// `cordoned.log.dirs` but not add any (`ConfigurationControlManager.isCordonedLogDirsInvalid`).
 fn check_cordons(current: &SettingMap, next: &SettingMap) -> Result<(), ApiError> {
     let cordoned = |settings: &SettingMap| -> BTreeSet<String> {
         let paths = settings.get(CORDONED_DIRS).into_iter().flat_map(|text| text.split(','));

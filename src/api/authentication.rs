@@ -1,14 +1,14 @@
-//! Logins by SASL: what a connection may send before its client is known, and how it logs in again (KIP-43, KIP-152,
-//! KIP-368).
+//! SASL authentication: which requests a connection may send before it is authenticated, and how it re-authenticates
+//! (KIP-43, KIP-152, KIP-368).
 //!
 //! ```text
 //! greeting ──SaslHandshake──► exchange ──last token──► session ──SaslHandshake, if it has an end──► exchange
 //!     └─ ApiVersions, once         └─ refused: the answer, then the connection closes
 //! ```
 //!
-//! Invariants: before a login nothing but these requests is decoded, and anything else closes the connection. A refusal
-//! is told after a pause. A new login must be of the same user by the same mechanism. Tokens are never logged. A client
-//! that logs in with a delegation token is the owner of that token (KIP-48).
+//! Invariants: before authentication only these requests are decoded, and anything else closes the connection. A
+//! failure is reported after a delay. Re-authentication must use the same user and the same mechanism. Tokens are never
+//! logged. A client that authenticates with a delegation token acts as the owner of that token (KIP-48).
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -45,13 +45,14 @@ use ottla_wire::reply::{Response, ResponseTo};
 use ottla_wire::{header, refusal};
 
 const METADATA: i16 = 3;
-/// The reason for a rejection may quote the client.
+/// The length limit for a rejection reason, which may quote client input.
 const REASON_BYTES_MAX: usize = 1000;
 const SASL_AUTHENTICATE: i16 = 36;
-/// The tag and the form of the length of a GSS-API token. Like Kafka 4, Ottla requires a handshake before it.
+/// The first bytes of a GSS-API token: its tag and its length form. Like Kafka 4, Ottla requires a handshake before the
+/// token.
 const GSS_TOKEN_START: &[u8] = b"\x60\x82";
 
-/// Handles a frame that is part of a login.
+/// Handles a frame that is part of SASL authentication.
 pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, frame: Bytes) -> DispatchOutcome {
     let (Some(session), Some(offered)) = (&connection.sasl, services.logins.settings.mechanisms(&connection.listener))
     else {
@@ -73,14 +74,14 @@ pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, fram
     }
 }
 
-/// A client that logs in.
+/// A client that is authenticating.
 struct LoggingIn<'a> {
     services: &'a Arc<Services>,
     connection: &'a Arc<Connection>,
     session: &'a SaslSession,
     offered: Arc<[EnabledMechanism]>,
     frame: Bytes,
-    /// The user that the client has named, if there is such a user.
+    /// The user name that the client sent, if that user exists.
     user: OnceLock<String>,
 }
 
@@ -89,7 +90,7 @@ impl LoggingIn<'_> {
         &self.services.env
     }
 
-    /// Closes the connection without an answer.
+    /// Closes the connection without a response.
     fn refuse(&self, why: &str) -> DispatchOutcome {
         let Connection { id, peer, listener, .. } = &**self.connection;
         self.services.logins.failures.note(listener);
@@ -97,7 +98,7 @@ impl LoggingIn<'_> {
         if let Some(left_out) = failed_login_lines(&self.services.logins.failures).admit(self.env().now()) {
             tracing::info!(connection = id, %peer, left_out, "connection closed: authentication failed: {why}");
         }
-        // Bytes that are no request may be a bare token.
+        // Bytes that do not parse as a request may be a raw SASL token.
         let (client_id, api) = match admit(&self.frame, self.connection.controller) {
             Ok(Admitted::Call { api, request, .. }) => (request.client_id, api.name),
             _ => (Arc::default(), NO_API),
@@ -107,7 +108,7 @@ impl LoggingIn<'_> {
         DispatchOutcome::Close
     }
 
-    /// Remembers the user that a message of PLAIN or the first one of SCRAM names, if there is such a user.
+    /// Records the user named in a PLAIN message or in the first SCRAM message, if that user exists.
     fn note_user(&self, login: &mut LoginExchange, token: &[u8]) {
         let MechanismExchange::Base(_, offered) = &login.exchange else { return };
         let text = std::str::from_utf8(token).unwrap_or_default();
@@ -123,7 +124,7 @@ impl LoggingIn<'_> {
         }
     }
 
-    /// Answers after a pause and closes the connection, so that a client cannot try passwords quickly.
+    /// Responds after a delay and closes the connection, so that a client cannot try passwords quickly.
     fn respond_and_close(&self, why: &str, response: Option<Response>) -> DispatchOutcome {
         self.refuse(why);
         let delay_ms = self.services.config.load().broker().connection_failed_authentication_delay_ms;
@@ -152,7 +153,7 @@ impl LoggingIn<'_> {
         }
     }
 
-    /// Answers ApiVersions. After an error the client may ask once more.
+    /// Responds to ApiVersions. After an error, the client may send the request again.
     async fn tell_versions(&self, frame: Bytes) -> DispatchOutcome {
         let (ctx, body) = match self.context(admit(&frame, self.connection.controller), &frame) {
             Ok(admitted) => admitted,
@@ -165,7 +166,7 @@ impl LoggingIn<'_> {
         finish(ctx, reply)
     }
 
-    /// Begins a login by the mechanism that the client chooses.
+    /// Handles SaslHandshake, which starts authentication with the mechanism that the client chose.
     fn shake_hands(&self, frame: Bytes, renews: Option<SaslLogin>) -> DispatchOutcome {
         let (ctx, body) = match self.context(admit(&frame, self.connection.controller), &frame) {
             Ok(admitted) => admitted,
@@ -210,9 +211,10 @@ impl LoggingIn<'_> {
         MechanismExchange::Base(SaslExchange::new(chosen.mechanism, input), chosen.clone())
     }
 
-    /// `None` is a replay. It closes the connection without an error, so that an honest client retries.
+    /// Runs one step of a Kerberos exchange. Returns `None` for a replayed token, which closes the connection without
+    /// an error so that a legitimate client retries.
     async fn kerberos_step(&self, exchange: &mut KerberosExchange, token: &[u8]) -> Option<SaslStep> {
-        // The KDC uses a new key at once. The periodic reload reports a file that cannot be read.
+        // The KDC starts using a new key immediately. An unreadable keytab is reported by the periodic reload.
         if let Some(acceptor) = exchange.with_stale_keytab(token, self.env().wall_ms()) {
             _ = self.env().blocking(move || acceptor.keytab.reload(&|path| std::fs::read(path))).await;
         }
@@ -229,7 +231,7 @@ impl LoggingIn<'_> {
         }
     }
 
-    /// Takes a token of the client.
+    /// Processes one SASL token from the client.
     async fn exchange(&self, frame: Bytes, mut login: Box<LoginExchange>) -> DispatchOutcome {
         let mechanism = login.mechanism;
         let renews = login.renews.take();
@@ -284,7 +286,7 @@ impl LoggingIn<'_> {
                 let left = expires_ms.map(|end| Duration::from_millis(u64::try_from(end - now_ms).unwrap_or(0)));
                 let session_max = login.session_max.into_iter().chain(left).min();
                 self.open(principal, mechanism, session_max, renews.is_some());
-                // Without SaslAuthenticate, GSSAPI has no last token.
+                // Without SaslAuthenticate, GSSAPI has no final token.
                 let is_silent = to.is_none() && mechanism == GSSAPI;
                 if is_silent {
                     DispatchOutcome::Silent
@@ -299,7 +301,7 @@ impl LoggingIn<'_> {
         }
     }
 
-    /// Serves the client from now on, until its session expires.
+    /// Marks the client as authenticated until its session expires.
     fn open(&self, principal: Principal, mechanism: &'static str, session_max: Option<Duration>, renews: bool) {
         let Connection { id, peer, .. } = &**self.connection;
         tracing::debug!(connection = id, %peer, %principal, %mechanism, "authenticated");
@@ -324,7 +326,7 @@ impl LoggingIn<'_> {
         Ok((ResponseTo::from(&ctx.request), request.auth_bytes))
     }
 
-    /// Refuses a request that has no place in a login, in the form of its API.
+    /// Rejects a request that is not allowed during authentication, using the response format of its API.
     fn misplaced(&self, frame: &Bytes) -> DispatchOutcome {
         let (request, body) = match admit(frame, self.connection.controller) {
             Ok(Admitted::Call { request, body, .. }) => (ResponseTo::from(&request), body),
@@ -351,7 +353,7 @@ impl LoggingIn<'_> {
         encode(to, response.with_session_lifetime_ms(lifetime_ms)).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
     }
 
-    /// Refuses the client, and tells it why if there is a place for that.
+    /// Fails authentication, and sends the error message to the client if the protocol version allows it.
     fn fail(&self, to: Option<ResponseTo>, why: &str, told: String) -> DispatchOutcome {
         let response = SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
@@ -360,8 +362,8 @@ impl LoggingIn<'_> {
     }
 }
 
-/// Says of every topic that the client has not logged in: Metadata has no other place for that. Clients that take the
-/// refusal of their token for its acceptance ask for this first.
+/// Returns `IllegalSaslState` for every topic, because Metadata has no other field to report that the client is not
+/// authenticated. Clients that mistake the rejection of their token for success send Metadata first.
 fn unknown_topics(request: MetadataRequest) -> MetadataResponse {
     let refused = |topic: MetadataRequestTopic| {
         let name = topic.name.unwrap_or_default();
@@ -371,7 +373,7 @@ fn unknown_topics(request: MetadataRequest) -> MetadataResponse {
     MetadataResponse::default().with_topics(request.topics.into_iter().flatten().map(refused).collect())
 }
 
-/// The error message that tells a client nothing about the reason.
+/// The generic error message, which does not reveal the reason to the client.
 fn general(mechanism: &str, renews: bool) -> String {
     let during = if renews { "re-authentication" } else { "authentication" };
     format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")

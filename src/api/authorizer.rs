@@ -1,12 +1,13 @@
 //! Authorization: the operations that each API requires, and the authorizer that allows or denies them.
 //!
-//! The rows of [`crate::table`] say which operation an API requires on which resources. [`Access::check`] is the
-//! one place that reads this and asks the authorizer. It is asked before a handler runs, for everything that a
-//! request names (`api::denials`); for what only a handler finds, such as all topics or the partitions of a fetch
-//! session, the handler asks with [`crate::Context::rights`].
+//! The rows of [`crate::table`] define which operation an API requires on which resources. [`Access::check`] is the
+//! only place that reads these rows and queries the authorizer. It is called before a handler runs, for every resource
+//! that a request names (`api::denials`). Resources that only the handler can determine, such as all topics or the
+//! partitions of a fetch session, are checked by the handler with [`crate::Context::rights`].
 //!
-//! Invariants: without an authorizer everything is allowed. An API is denied whatever its row does not name. A
-//! denial of what the client has asked for is kept as a refusal; one that only filters a list is not.
+//! Invariants: without an authorizer everything is allowed. An API is denied access to anything that its row does not
+//! list. A denial of something that the client explicitly requested is recorded as a refusal; a denial that only
+//! filters a list is not.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use ottla_broker::authorizer::{Question, Requester};
 use ottla_metadata::ClusterImage;
 pub use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
-/// What one request is allowed.
+/// Performs the authorization checks for one request.
 #[derive(Clone)]
 pub struct Access {
     pub(super) services: Arc<Services>,
@@ -31,51 +32,55 @@ pub struct Access {
     pub(super) image: Arc<ClusterImage>,
     /// The version of the request.
     pub version: i16,
-    /// True for a request to a listener of controllers.
+    /// True if the request arrived on a controller listener.
     pub to_controller: bool,
     pub(super) is_audited: bool,
     pub(super) keeps_refusals: bool,
     pub(super) fault: Option<Arc<FaultTarget>>,
 }
 
-/// How a request is concerned with a resource.
+/// How a request refers to a resource.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Concern {
     Named,
-    /// The request has the id of a topic.
+    /// The request identifies a topic by its ID.
     ById,
-    /// The answer only chooses what is shown.
+    /// The check only determines what the response shows.
     Listed,
 }
 
 impl Access {
-    /// Refuses a resource with which the requester may not do what the API requires; the error is Kafka's.
+    /// Checks that the requester has the permission that the API requires on a resource. A denial returns the same
+    /// error code as in Kafka.
     pub fn check(&self, resource_type: ResourceType, name: &str) -> Result<(), ErrorCode> {
         self.check_fault((resource_type == ResourceType::Topic).then_some(name))?;
         self.meets(resource_type, name, Concern::Named).then_some(()).ok_or(denied(resource_type))
     }
 
-    /// Refuses the request, or its part for `topic`, with the error of a fault.
+    /// Fails the request, or its part for `topic`, with the error of an injected fault.
     pub(crate) fn check_fault(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
         self.fault.as_ref().map_or(Ok(()), |fault| fault.check(topic))
     }
 
-    /// For a trial whose only effect is that the request meets its faults.
+    /// Disables auditing and refusal recording, for a dry run whose only effect is to trigger the request's injected
+    /// faults.
     pub(crate) fn for_faults_only(self) -> Access {
         Access { is_audited: false, keeps_refusals: false, ..self }
     }
 
-    /// The same rights for a list that the client has not named: a denial is logged, but is no refusal.
+    /// Returns the same permissions for filtering a list whose entries the client did not name. A denial is logged, but
+    /// not recorded as a refusal.
     pub(crate) fn filtering(&self) -> Access {
         Access { keeps_refusals: false, fault: None, ..self.clone() }
     }
 
-    /// The same rights for a request that the controller has judged and logged already.
+    /// Returns the same permissions without auditing, for a request that the controller has already authorized and
+    /// logged.
     pub(crate) fn unaudited(self) -> Access {
         Access { is_audited: false, ..self }
     }
 
-    /// True if the requester may do what `required` says with the resource called `name`.
+    /// True if the requester has the `required` permission on the resource called `name`.
     pub fn allows(&self, required: Requirement, name: &str) -> bool {
         self.answer(required, name, Concern::Named)
     }
@@ -85,17 +90,17 @@ impl Access {
         self.answer(operation.on(ResourceType::Topic), topic, Concern::ById)
     }
 
-    /// As [`Access::check`], to choose what an answer shows.
+    /// Like [`Access::check`], but for deciding what a response shows.
     pub fn may_see(&self, resource_type: ResourceType, name: &str) -> bool {
         self.meets(resource_type, name, Concern::Listed)
     }
 
-    /// True if the requester may do one operation, whatever the API requires; not for the audit log.
+    /// True if the requester may perform `operation`, regardless of what the API requires. The check is not audited.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.answer(operation.on(resource_type), name, Concern::Listed)
     }
 
-    /// True if the requester may do what the API requires with a resource of this type.
+    /// True if the requester has the permission that the API requires on a resource of this type.
     fn meets(&self, resource_type: ResourceType, name: &str, concern: Concern) -> bool {
         let required = self.requirements.iter().find(|required| required.resource_type == resource_type);
         required.is_some_and(|required| self.answer(*required, name, concern))
@@ -109,7 +114,7 @@ impl Access {
         let allows = |request| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, request));
         let is_explicit = self.is_audited && concern != Concern::Listed;
         let is_allowed = or_on_cluster.is_some_and(|operation| {
-            // As in Kafka, the audit log shows a permission on the cluster, but not its absence.
+            // As in Kafka, a check against the cluster appears in the audit log only if it succeeds.
             let resource_type = ResourceType::Cluster;
             let request = |is_explicit| Question { operation, resource_type, name: CLUSTER_NAME, is_explicit };
             allows(request(false)) && (!is_explicit || allows(request(true)))
@@ -120,7 +125,8 @@ impl Access {
         is_allowed
     }
 
-    /// Only brokers change the archive of orders. Its hashes confirm guesses of keys, so only administrators read it.
+    /// Checks access to the job archive topic. Only brokers may modify it. Only administrators may read it, because its
+    /// hashes can confirm a guessed record key.
     fn may_use_archive(&self, operation: Operation) -> bool {
         match operation {
             _ if self.requester.principal.is_service() => true,
@@ -134,7 +140,7 @@ impl Access {
         DeniedClient { services, requester, client_id, limit: Some(&connection.explanations) }
     }
 
-    /// Refuses a requester that may not produce at all: neither as an idempotent producer, nor to any topic.
+    /// Denies a requester that may not produce at all: neither as an idempotent producer, nor to any topic.
     pub fn idempotent_producer(&self) -> Result<(), ErrorCode> {
         self.check_fault(None)?;
         let Some(authorizer) = self.services.authorizer.get() else { return Ok(()) };
@@ -147,7 +153,7 @@ impl Access {
         Err(denied(ResourceType::Cluster))
     }
 
-    /// True for a node of the cluster that asks a controller for itself.
+    /// True if a cluster node sends this request to a controller on its own behalf.
     pub fn is_node_at_controller(&self) -> bool {
         self.to_controller
             && !self.connection.forwarded
@@ -171,8 +177,8 @@ impl Access {
         self.image.topics.by_name(topic).is_some()
     }
 
-    /// As [`Access::topic`] for a topic that is named by its id, unless that is zero. An unknown id is not refused: it
-    /// has an error of its own.
+    /// Like [`Access::topic`], but looks the topic up by ID unless the ID is zero. An unknown ID is not denied, because
+    /// it has its own error code.
     pub fn topic_or_id(&self, name: &str, id: TopicId) -> Result<(), ErrorCode> {
         match self.image.topics.by_id(id) {
             _ if id.is_zero() => self.topic(name),
@@ -201,11 +207,11 @@ impl Access {
     }
 }
 
-/// What one request is allowed; without an authorizer everything.
+/// The permissions of one request. Without an authorizer, everything is allowed.
 pub struct Permissions(pub(super) Option<Access>);
 
 impl Permissions {
-    /// Refuses a topic with which the client may not do what the API requires.
+    /// Checks that the client has the permission that the API requires on a topic.
     pub fn authorize_topic(&self, name: &str) -> Result<(), ErrorCode> {
         self.0.as_ref().map_or(Ok(()), |access| access.topic(name))
     }
@@ -215,18 +221,18 @@ impl Permissions {
         self.0.as_ref().map_or(Ok(()), |access| access.found_topic(name))
     }
 
-    /// True if an answer may show this topic to the client.
+    /// True if a response may show this topic to the client.
     pub fn may_see_topic(&self, name: &str) -> bool {
         self.0.as_ref().is_none_or(|access| access.may_see(ResourceType::Topic, name))
     }
 
-    /// True if the client may have a topic created by asking for it.
+    /// True if the client may trigger the automatic creation of this topic.
     pub fn may_create_topic(&self, name: &str) -> bool {
         const CREATE: Requirement = Operation::Create.on(ResourceType::Topic).or_on_cluster(Operation::Create);
         self.may(CREATE, name)
     }
 
-    /// True if the client may do what `required` says with the resource called `name`.
+    /// True if the client has the `required` permission on the resource called `name`.
     pub fn may(&self, required: Requirement, name: &str) -> bool {
         self.0.as_ref().is_none_or(|access| access.allows(required, name))
     }

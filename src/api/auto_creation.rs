@@ -19,13 +19,13 @@ use ottla_metadata::active_policies;
 /// If the controller takes longer, the client is told that the topic is unknown, and repeats its request.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The outcome of a creation that a policy may reject.
+/// The pending result of a topic creation that a policy may reject.
 pub(crate) type PendingCreation = oneshot::Receiver<FailedCreations>;
 
 /// Creates the topics in the background, except those with illegal names. `None` if there is nothing to wait for.
 pub(crate) fn start<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) -> Option<PendingCreation> {
     let legal: Vec<&str> = missing.filter(|name| check_topic_name(name).is_ok()).collect();
-    // What the client's quota does not allow is not created; it will ask again.
+    // Topics that exceed the client's quota are not created. The client will request them again.
     let pending = start_auto_creation(&ctx.services.topics, &legal, ctx.mutations(0).quota(), ctx.admin_log())?;
     let policies = active_policies(&ctx.services.metadata)?;
     legal.iter().any(|name| policies.governs(name)).then_some(pending)

@@ -1,10 +1,10 @@
-//! Envelopes between brokers: the request of an in-process client for a broker other than its own.
+//! Envelopes between brokers, which carry an in-process client's request to another broker.
 //!
-//! The envelope is Kafka's (KIP-590): a request with its header, a principal and a client address. The receiving broker
-//! dispatches the request as if that client were connected to it, so its ACLs and quotas apply.
+//! The format is Kafka's Envelope (KIP-590): a request with its header, a principal and a client address. The receiving
+//! broker dispatches the request as if that client were connected to it, so its ACLs and quotas apply.
 //!
 //! Invariants: Envelope is served and advertised only on the inter-broker listener, and only to [`CLIENT_ID`]; to every
-//! other client it stays an unknown API. That id grants nothing: the sender needs CLUSTER_ACTION.
+//! other client it remains an unknown API. That client ID grants no permissions: the sender needs CLUSTER_ACTION.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ use ottla_wire::reply::Response;
 /// The client id of a broker that sends envelopes to another broker.
 pub(crate) const CLIENT_ID: &str = "ottla-envelope";
 
-/// APIs that no envelope may hold. They change or pass on an identity, and every broker answers them itself.
+/// APIs that are not allowed in an envelope. They change or delegate an identity, and every broker handles them
+/// locally.
 const REFUSED: [ApiKey; 7] = [
     ApiKey::Envelope,
     ApiKey::SaslHandshake,
@@ -32,7 +33,7 @@ const REFUSED: [ApiKey; 7] = [
     ApiKey::DescribeDelegationToken,
 ];
 
-/// True if this broker takes envelopes from a client with this id on this connection.
+/// True if this broker accepts envelopes from this client ID on this connection.
 pub(crate) fn is_served(services: &Services, connection: &Connection, client_id: &str) -> bool {
     client_id == CLIENT_ID
         && !connection.controller
@@ -45,7 +46,7 @@ pub(crate) fn is_envelope(services: &Services, connection: &Connection, frame: &
         && header::parse(frame).is_ok_and(|(head, _)| is_served(services, connection, &head.client_id))
 }
 
-/// The connection of the client whose request the envelope of `ctx` holds, unless the envelope is refused.
+/// Validates the envelope of `ctx` and returns a connection that represents the original client.
 pub(crate) fn open(ctx: &Context, envelope: &EnvelopeRequest) -> Result<Arc<Connection>, ApiError> {
     let denied = |code| ApiError::new(code, "the sender is not in super.users and lacks CLUSTER_ACTION permission");
     ctx.access().map_or(Ok(()), |access| access.cluster()).map_err(denied)?;
@@ -69,7 +70,7 @@ pub(crate) fn open(ctx: &Context, envelope: &EnvelopeRequest) -> Result<Arc<Conn
     Ok(Arc::new(client))
 }
 
-/// The envelope of a response. `None` stands for a connection that would have been closed.
+/// Wraps a response in an envelope. `None` means that the client's connection would have been closed.
 pub(crate) fn seal(response: Option<Response>) -> EnvelopeResponse {
     match response {
         Some(response) => EnvelopeResponse::default().with_response_data(Some(response.without_size())),
@@ -77,7 +78,7 @@ pub(crate) fn seal(response: Option<Response>) -> EnvelopeResponse {
     }
 }
 
-/// Logs why the envelope of `ctx` is refused, at most once a minute, and returns its response.
+/// Logs why the envelope of `ctx` was rejected, at most once a minute, and returns the error response.
 pub(crate) fn refuse(ctx: &Context, error: &ApiError) -> EnvelopeResponse {
     if let Some(left_out) = ctx.services.logins.refused_nodes.admit(ctx.services.env.now()) {
         let principal = ctx.principal.to_string();

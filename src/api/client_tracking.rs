@@ -1,7 +1,7 @@
-//! Enters the client of a connection in the registry of clients, and notes the names in its requests.
+//! Adds a connection's client to the client registry, and records the resource names in its requests.
 //!
-//! Invariants: a client is entered with its first request after ApiVersions and the login. Brokers and their services
-//! are not entered.
+//! Invariants: a client is registered on its first request after ApiVersions and authentication. Brokers and their
+//! services are not registered.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const SOFTWARE_BYTES_MAX: usize = 64;
 
-/// The client ids with which brokers call each other, besides `broker-N-fetcher`.
+/// The client IDs that brokers use for inter-broker requests, besides `broker-N-fetcher`.
 const BROKERS_IDS: [&str; 5] =
     [broker_envelope::CLIENT_ID, "ottla-dead-letters", "ottla-lag", "ottla-share", "ottla-transactions"];
 
@@ -43,8 +43,7 @@ impl Context {
         }
     }
 
-    /// Notes the group or the transactional id in a request that the authorizer has let pass. The compiler decides
-    /// which kind it is.
+    /// Records the group ID or transactional ID of an authorized request. The request type is resolved at compile time.
     pub(crate) fn note_names<Q: Any>(&self, request: &Q) {
         macro_rules! note {
             ($resource:ident, $($request:ident => |$it:ident| $name:expr),*) => {
@@ -99,7 +98,7 @@ impl Context {
         }))
     }
 
-    /// True for a broker's client id with a broker's rights, on the listener between brokers.
+    /// True if the request has a broker's client ID and permissions, and arrived on the inter-broker listener.
     pub(crate) fn is_of_broker(&self) -> bool {
         let id = &*self.request.client_id;
         (BROKERS_IDS.contains(&id) || id.starts_with("broker-") && id.ends_with("-fetcher"))

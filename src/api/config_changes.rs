@@ -1,6 +1,6 @@
-//! The operations of IncrementalAlterConfigs (KIP-339) as changes that the metadata module can decide on.
+//! Converts IncrementalAlterConfigs operations (KIP-339) into changes for the metadata module.
 //!
-//! Invariants: pure. A resource changes as a whole or not at all: one malformed operation refuses all of them.
+//! Invariants: pure. A resource changes atomically: if one operation is malformed, all of them are rejected.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,17 @@ pub use ottla_broker::config_operation as operation;
 use ottla_config::{SettingRow, SettingType, broker_row};
 use ottla_metadata::SettingChange;
 
-/// Finds what is known of a setting: `topic_row`, `broker_row` and their like.
+/// A function that looks up the definition of a setting, such as `topic_row` or `broker_row`.
 pub type RowOf = fn(&str) -> Option<&'static SettingRow>;
 
-/// The changes of one resource. `InvalidRequest` if a name occurs twice, an operation is unknown or a value is missing;
-/// `InvalidConfig` if a list operation meets a setting that is no list.
+/// Parses the changes to one resource. Returns `InvalidRequest` if a name occurs twice, an operation is unknown or a
+/// value is missing, and `InvalidConfig` if a list operation targets a setting that is not a list.
 pub fn changes(configs: &[AlterableConfig], row_of: RowOf) -> Result<Vec<(String, SettingChange)>, ApiError> {
     check_form(configs)?;
     configs.iter().map(|config| Ok((config.name.to_string(), change(config, row_of)?))).collect()
 }
 
-/// What holds for the operations on every kind of resource: no name twice, no value missing.
+/// Checks the rules common to all resource types: no duplicate names and no missing values.
 pub fn check_form(configs: &[AlterableConfig]) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let names: BTreeSet<&str> = configs.iter().map(|config| config.name.as_str()).collect();
@@ -42,8 +42,8 @@ pub fn check_form(configs: &[AlterableConfig]) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The changes of a broker's settings, which that broker judges before the controller does, and in other words
-/// (`ConfigAdminManager.prepareIncrementalConfigs`).
+/// Parses the changes to a broker's settings. That broker validates them before the controller does, with different
+/// error messages (`ConfigAdminManager.prepareIncrementalConfigs`).
 pub fn broker_changes(configs: &[AlterableConfig]) -> Result<Vec<(String, SettingChange)>, ApiError> {
     check_form(configs)?;
     for config in configs {
@@ -77,8 +77,8 @@ fn change(config: &AlterableConfig, row_of: RowOf) -> Result<SettingChange, ApiE
     }
 }
 
-/// The list an operation starts from while the resource sets none: Kafka's own default, whatever the broker's is
-/// (`ConfigurationControlManager.getParts`).
+/// Returns the list that an operation starts from if the resource does not set one. This is Kafka's built-in default,
+/// regardless of the broker's value (`ConfigurationControlManager.getParts`).
 fn base(name: &str, verb: &str, row_of: RowOf) -> Result<String, ApiError> {
     match row_of(name).filter(|row| row.kind == SettingType::List) {
         Some(row) => Ok(row.default.unwrap_or_default().to_owned()),

@@ -1,6 +1,6 @@
-//! Settings as DescribeConfigs and CreateTopics show them.
+//! Converts settings into their representation in DescribeConfigs and CreateTopics responses.
 //!
-//! Invariant: sensitive values, which `Described` leaves out, never appear.
+//! Invariant: sensitive values, which `Described` omits, never appear.
 
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
@@ -11,7 +11,7 @@ use ottla_config::{Config, Described, Synonym};
 use ottla_metadata::tier_retention::TieredRetention;
 use ottla_metadata::{ClusterImage, ResourceKind};
 
-/// What settings belong to (`ConfigResource.Type`).
+/// The config resource types (`ConfigResource.Type`).
 pub mod resource {
     pub const TOPIC: i8 = 2;
     pub const BROKER: i8 = 4;
@@ -19,7 +19,7 @@ pub mod resource {
     pub const CLIENT_METRICS: i8 = 16;
     pub const GROUP: i8 = 32;
 
-    /// Every kind.
+    /// All resource types.
     pub const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 }
 

@@ -1,6 +1,6 @@
-//! The context of a request: its header, its connection, and the services of the broker.
+//! The context of a request: its header, its connection, and the broker's services.
 //!
-//! Invariant: a [`Context`] is cheap to clone, so that a later reply can take along what it needs.
+//! Invariant: a [`Context`] is cheap to clone, so that a deferred reply can capture what it needs.
 
 #[path = "../legacy/api.rs"]
 mod legacy;
@@ -57,14 +57,15 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_security::listeners::SecuritySettings;
 use ottla_wire::header::RequestHead;
 
-/// Refusals of one connection that are explained in a second; further ones are only counted.
+/// The number of refusals per second and connection that are recorded with an explanation. Further ones are only
+/// counted.
 const EXPLANATIONS_PER_SECOND: i32 = 100;
 
 /// The parts of the broker that handlers use: the shared handles, then the engines of [`ottla_broker`].
 pub struct Services {
     pub env: Env,
     pub node: BrokerId,
-    /// The settings in force; swapped when a dynamic one changes.
+    /// The effective configuration. It is swapped when a dynamic setting changes.
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
     pub partitions: Partitions,
@@ -73,7 +74,7 @@ pub struct Services {
     pub connector: Connector,
 
     pub logins: LoginState,
-    /// Set once, when the broker starts; without one everything is allowed.
+    /// Set once, when the broker starts. Without an authorizer, everything is allowed.
     pub authorizer: OnceLock<Arc<dyn Authorizer>>,
     /// Set once, when the broker starts.
     pub schema_check: OnceLock<SchemaCheck>,
@@ -105,7 +106,7 @@ pub struct Services {
     legacy: legacy::ServicesSlot,
 }
 
-/// The parts that exist before the API.
+/// The broker components that are created before the API layer.
 pub struct ServiceParts {
     pub env: Env,
     pub security: SecuritySettings,
@@ -119,7 +120,7 @@ pub struct ServiceParts {
 }
 
 impl Services {
-    /// The services of one broker: these parts, and the engines that are built on them.
+    /// Creates the services of one broker from `parts`, including the engines that are built on them.
     pub fn new(parts: ServiceParts) -> Services {
         let ServiceParts { env, security, config, node, metadata, partitions, groups, .. } = parts;
         let settings = config.load_full();
@@ -171,7 +172,8 @@ impl Services {
         }
     }
 
-    /// The outcome of a change of the metadata once this broker has acted on it; `RequestTimedOut` after `timeout_ms`.
+    /// Waits for the result of a metadata change and for this broker to apply it. Returns `RequestTimedOut` after
+    /// `timeout_ms`.
     pub async fn within<T>(
         &self,
         timeout_ms: i32,
@@ -185,9 +187,9 @@ impl Services {
         deadlines::reconciled(&self.metadata, &self.partitions).await;
     }
 
-    /// The partition called `topic`-`index` in `image`, hosted here. `UnknownTopicOrPartition` if the image has none,
-    /// `NotLeaderOrFollower` if it is not hosted here: clients drop what they know of an unknown topic, but only
-    /// refresh their metadata after that error (`ReplicaManager.getPartitionOrError`).
+    /// Looks up the locally hosted partition `topic`-`index` in `image`. Returns `UnknownTopicOrPartition` if the image
+    /// has no such partition, and `NotLeaderOrFollower` if it is not hosted here. Clients discard what they know about
+    /// an unknown topic, but only refresh their metadata after the latter error (`ReplicaManager.getPartitionOrError`).
     pub fn hosted_by_name(
         &self,
         image: &ClusterImage,
@@ -199,8 +201,8 @@ impl Services {
         self.partitions.hosted(TopicIdPartition { topic: topic.id, partition: index })
     }
 
-    /// The configuration of this broker as `image` says. The shared one follows the image a moment later, and a caller
-    /// that has just changed a setting wants to see it.
+    /// Returns this broker's configuration according to `image`. The shared configuration lags slightly behind the
+    /// image, and a caller that has just changed a setting expects to see the change.
     pub fn config_in(&self, image: &ClusterImage) -> Config {
         let cluster = image.settings.of(ResourceKind::Broker, "");
         let broker = image.settings.of(ResourceKind::Broker, &self.node.to_string());
@@ -218,12 +220,12 @@ impl Services {
         self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&requester, request))
     }
 
-    /// True if the coordinators of this broker serve groups of KIP-848.
+    /// True if this broker's coordinators serve consumer groups (KIP-848).
     pub fn has_consumer_groups(&self) -> bool {
         self.metadata.image().features.has_consumer_groups() && self.has_protocol("consumer")
     }
 
-    /// True if the coordinators of this broker serve groups of KIP-1071.
+    /// True if this broker's coordinators serve streams groups (KIP-1071).
     pub fn has_streams_groups(&self) -> bool {
         self.metadata.image().features.has_streams_groups() && self.has_protocol("streams")
     }
@@ -235,7 +237,7 @@ impl Services {
     }
 }
 
-/// One request on its way through the broker.
+/// The state of one request while the broker processes it.
 #[derive(Clone)]
 pub struct Context {
     pub services: Arc<Services>,
@@ -243,20 +245,21 @@ pub struct Context {
     pub connection: Arc<Connection>,
     /// The client's principal when the request arrived.
     pub principal: Arc<Principal>,
-    /// When the last byte of the request had arrived.
+    /// When the last byte of the request arrived.
     pub received: Instant,
-    /// Bytes of its frame.
+    /// The size of the request frame in bytes.
     pub request_bytes: usize,
-    /// The time that it takes, if there is a quota for that.
+    /// The processing time of the request. It is tracked only if a request quota applies.
     pub spent: Option<Arc<RequestTime>>,
-    /// True once a change was refused with `NOT_CONTROLLER`; `None` for requests that no controller decides.
+    /// True once a change has been rejected with `NOT_CONTROLLER`. `None` for requests that the controller does not
+    /// handle.
     pub(super) not_controller: Option<Arc<AtomicBool>>,
-    /// Set if a fault waits for this request.
+    /// Set if an injected fault targets this request.
     pub(super) fault: Option<Arc<FaultTarget>>,
 }
 
 impl Context {
-    /// The context of a request that has arrived at `received`.
+    /// Creates the context of a request that arrived at `received`.
     pub fn new(
         services: Arc<Services>,
         connection: Arc<Connection>,
@@ -271,7 +274,8 @@ impl Context {
         Context { services, request, connection, principal, received, request_bytes, spent, not_controller, fault }
     }
 
-    /// The outcome of a change of the metadata, or `RequestTimedOut`. Remembers a refusal with `NOT_CONTROLLER`.
+    /// Returns the result of a metadata change, or `RequestTimedOut`. Records whether the change was rejected with
+    /// `NOT_CONTROLLER`.
     pub async fn within<T>(
         &self,
         timeout_ms: i32,
@@ -284,18 +288,18 @@ impl Context {
         response
     }
 
-    /// True if a change of the metadata was refused with `NOT_CONTROLLER` since the last call: it had no effect, and
-    /// the new controller has to be asked.
+    /// True if a metadata change was rejected with `NOT_CONTROLLER` since the last call. The change had no effect and
+    /// must be sent to the new controller.
     pub fn take_not_controller(&self) -> bool {
         self.not_controller.as_ref().is_some_and(|not_controller| not_controller.swap(false, Ordering::Relaxed))
     }
 
-    /// The log of this request's changes.
+    /// Returns the admin log for the changes that this request makes.
     pub fn admin_log(&self) -> AdminLog {
         AdminLog::new(self.principal.clone(), self.connection.peer.ip())
     }
 
-    /// Makes a change that logs itself, and that goes on if the caller stops waiting.
+    /// Runs an administrative change that writes its own log entry and continues even if the caller stops waiting.
     pub fn administer<F>(&self, change: impl FnOnce(Arc<Services>, AdminLog) -> F) -> AdminChange<F::Output>
     where
         F: Future + Send + 'static,
@@ -303,12 +307,12 @@ impl Context {
         self.services.admin_changes.follow(change(self.services.clone(), self.admin_log()))
     }
 
-    /// Counts an error in the answer to this request.
+    /// Counts an error in the response to this request.
     pub fn count_error(&self, code: ErrorCode) {
         self.services.api_stats.failed(self.request.api_key, code);
     }
 
-    /// The client as subscriptions to client metrics see it.
+    /// Returns the client attributes that client metrics subscriptions use.
     pub fn telemetry_client(&self, instance: KafkaUuid) -> Client {
         let software = self.connection.client_software.get();
         Client {
@@ -325,20 +329,20 @@ impl Context {
 pub struct Connection {
     /// Unique within this process.
     pub id: u64,
-    /// The login of the client; `None` on a listener without SASL.
+    /// The client's SASL session. `None` on a listener without SASL.
     pub sasl: Option<SaslSession>,
     /// Name of the listener that accepted it.
     pub listener: Arc<str>,
-    /// True for a listener of controllers.
+    /// True if a controller listener accepted the connection.
     pub controller: bool,
-    /// True for a client whose request a broker has forwarded, after checking what belongs to that broker.
+    /// True if a broker forwarded the client's request, after validating the parts that concern that broker.
     pub forwarded: bool,
-    /// True for a client that lives in a broker, such as a user of an HTTP service.
+    /// True for a client that runs inside a broker process, such as a user of an HTTP service.
     pub(super) is_in_process: bool,
     pub peer: SocketAddr,
-    /// Its place in the registry of clients, from its first request on; `None` for a broker.
+    /// The client's entry in the client registry, set on its first request. `None` for a broker.
     pub(super) registered: RegistrySlot,
-    /// The same for the one client whose requests come in envelopes on this connection.
+    /// The registry entry of the single client whose requests arrive in envelopes on this connection.
     pub(super) enveloped: OnceLock<RegistrySlot>,
     pub(super) explanations: AuditLimit,
     /// The software that the client named in ApiVersions (KIP-511); old clients name none.
@@ -355,9 +359,9 @@ pub struct Connection {
     pub(super) sets_offsets_of: Mutex<Option<Arc<str>>>,
     /// Requests are not read before this time.
     pub throttled_until: ThrottledUntil,
-    /// The pool that the responses to its fetches take their memory from, once it has fetched.
+    /// The memory pool for this connection's fetch responses. Set on the first fetch.
     pub response_pool: OnceLock<ResponsePool>,
-    /// The timer of the last request that has waited.
+    /// The timer of the last request that waited, kept for reuse.
     timer: Mutex<ReusedTimer>,
     /// See [`take_retained_bytes`]; 0 if the last request has not set it.
     pub(super) retained_bytes: AtomicUsize,
@@ -372,13 +376,14 @@ pub fn is_follower(connection: &Connection) -> bool {
     connection.has_follower_fetches.load(Ordering::Relaxed)
 }
 
-/// Lets the responses on `connection` have deferred records. Its owner must send them as `ottla_wire::reply` describes.
+/// Allows responses on `connection` to contain deferred records. The connection's owner must send them as described in
+/// `ottla_wire::reply`.
 pub fn allow_deferred_records(connection: &mut Connection) {
     connection.sends_deferred_records = true;
 }
 
-/// The memory that the request just dispatched on `connection` holds until its response is written, if it has handed
-/// the rest of its frame over.
+/// Returns the memory that the request just dispatched on `connection` retains until its response is written, if the
+/// request has handed off the rest of its frame.
 pub fn take_retained_bytes(connection: &Connection) -> Option<usize> {
     let bytes = connection.retained_bytes.load(Ordering::Relaxed);
     (bytes > 0).then(|| connection.retained_bytes.swap(0, Ordering::Relaxed))
@@ -423,7 +428,8 @@ impl Connection {
         }
     }
 
-    /// As [`Env::timeout`], but cheaper for requests that wait one after the other: each takes over the last timer.
+    /// Like [`Env::timeout`], but cheaper for consecutive waits, because each request reuses the previous request's
+    /// timer.
     pub async fn timeout<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
         let mut timer = std::mem::take(&mut *self.timer.lock());
         let output = timer.timeout(Some(limit), future).await;
@@ -431,7 +437,7 @@ impl Connection {
         output
     }
 
-    /// True once the client is known as well as the listener demands.
+    /// True once the client has authenticated as the listener requires.
     pub fn is_open(&self) -> bool {
         self.sasl.as_ref().is_none_or(SaslSession::is_open)
     }
@@ -441,27 +447,29 @@ impl Connection {
         self.principal.load_full()
     }
 
-    /// Takes the principal of a new authentication. Requests that were received before keep the one they came with.
+    /// Sets the principal after a successful authentication. Requests that were received earlier keep their original
+    /// principal.
     pub fn authenticated(&self, principal: Principal) {
         self.principal.store(Arc::new(principal));
     }
 
-    /// Tells the controller when this connection ends, because a broker sends its heartbeats here.
+    /// Arranges for the controller to be notified when this connection closes, because a broker sends its heartbeats on
+    /// it.
     pub fn watch_heartbeats(&self, metadata: &Metadata) {
         self.heartbeats.get_or_init(|| metadata.heartbeat_connection(self.id));
     }
 
-    /// The address of the client, as coordinators keep it and Kafka's tools show it.
+    /// The client's address in the format that coordinators store and Kafka's tools display.
     pub fn client_host(&self) -> Arc<str> {
         format!("/{}", address(self.peer.ip())).into()
     }
 
-    /// Has the share sessions of this connection end with it.
+    /// Arranges for this connection's share sessions to end when it closes.
     pub fn watch_share_sessions(&self, groups: &ShareGroups) {
         self.share_sessions.get_or_init(|| groups.connection(self.id));
     }
 
-    /// Keeps a client instance known until this connection ends, in place of the one it had.
+    /// Keeps a client instance registered until this connection closes, replacing the previous instance.
     pub fn keep_client(&self, telemetry: &Arc<Telemetry>, client: &Client) {
         let mut kept = self.client.lock();
         if kept.as_ref().is_none_or(|kept| kept.instance != client.instance) {

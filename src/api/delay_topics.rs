@@ -1,7 +1,7 @@
-//! What requests may do with delay topics: set a target, produce, and touch the state of the delivery.
+//! Checks for requests that involve delay topics: setting a target, producing, and modifying the delivery state.
 //!
-//! Invariant: the broker writes to a target only because someone who may read the delay topic and write to the target
-//! has connected the two.
+//! Invariant: the broker writes to a target topic only if the target was set by a principal that may both read the
+//! delay topic and write to the target.
 
 use std::sync::Arc;
 
@@ -19,10 +19,11 @@ use ottla_partitions::{AppendRefused, Partition};
 use ottla_records::due::{DueRules, check_due};
 use ottla_security::acl::{Operation, ResourceType};
 
-/// The service principal and the client ID of the deliveries.
+/// The service principal and client ID that deliver delayed records.
 pub const DELAY_SERVICE: &str = "ottla-delay";
 
-/// Sets what [`delayed_partitions`] calls, because the deliveries run above this crate. Later calls have no effect.
+/// Registers the callback behind [`delayed_partitions`], because delivery runs in a layer above this crate. Later calls
+/// have no effect.
 pub fn report_delays_with(services: &Services, reporter: Box<dyn Fn() -> Vec<DelayedPartition> + Send + Sync>) {
     services.delays.get_or_init(|| reporter);
 }
@@ -32,7 +33,8 @@ pub fn delayed_partitions(services: &Services) -> Vec<DelayedPartition> {
     services.delays.get().map(|report| report()).unwrap_or_default()
 }
 
-/// Rejects giving `topic` this target without the permissions that the delivery uses.
+/// Checks that the client has the permissions that delivery from `topic` to `target` uses: Read on the former and Write
+/// on the latter.
 pub(crate) fn authorize_target(ctx: &Context, topic: &str, target: &str) -> Result<(), ApiError> {
     let denied = |_| {
         let why = format!(
@@ -66,8 +68,9 @@ pub(crate) fn check_group(ctx: &Context, group: &str) -> Result<(), ApiError> {
     if is_used { Err(ApiError::new(ErrorCode::GroupAuthorizationFailed, why)) } else { Ok(()) }
 }
 
-/// Rejects a member, or a share group, in a group that a delay topic uses now or may use later. Unlike offsets, which a
-/// restore commits before it sets the target, either one would keep the delivery from committing its cursor.
+/// Rejects group membership and share groups under a group ID that a delay topic uses now or may use later. Either
+/// would prevent the delivery from committing its cursor. Offset commits are not rejected here, because a restore
+/// commits offsets before it sets the target.
 pub(crate) fn check_membership(ctx: &Context, group: &str) -> Result<(), ApiError> {
     if !group.starts_with(DELAY_GROUP_PREFIX) || ctx.principal.is_service() {
         return Ok(());
@@ -76,7 +79,7 @@ pub(crate) fn check_membership(ctx: &Context, group: &str) -> Result<(), ApiErro
     Err(ApiError::new(ErrorCode::GroupAuthorizationFailed, why))
 }
 
-/// Rejects a client's use of the transactional IDs of deliveries.
+/// Rejects a client's use of the transactional IDs that are reserved for delay topic delivery.
 pub(crate) fn check_transactional_id(ctx: &Context, id: &str) -> Result<(), ErrorCode> {
     let is_reserved = id.starts_with(DELAY_GROUP_PREFIX) && !ctx.principal.is_service();
     if is_reserved { Err(ErrorCode::TransactionalIdAuthorizationFailed) } else { Ok(()) }
@@ -114,7 +117,7 @@ pub(crate) async fn check_produced(
     Ok(())
 }
 
-/// The size of a batch that fits the topic even if the topic's own codec enlarges it.
+/// The largest batch size that fits the topic even if the topic's compression codec enlarges the batch.
 fn uncompressed_bytes_max(topic: &TopicSettings) -> usize {
     const FRAME_BYTES: usize = 128;
     let limit = usize::try_from(topic.max_message_bytes).unwrap_or(0);

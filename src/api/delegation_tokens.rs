@@ -1,7 +1,7 @@
-//! Which clients may ask about delegation tokens, and which token they mean (KIP-48).
+//! Decides which clients may send delegation token requests, and finds the token that a request refers to (KIP-48).
 //!
-//! Kafka also looks at the security protocol. The principal says as much: without a login or a certificate it is
-//! anonymous; and it is what a broker forwards.
+//! Kafka also checks the security protocol. The principal carries the same information, because it is anonymous without
+//! SASL authentication or a client certificate. The principal is also what a broker forwards.
 
 use crate::context::Context;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -9,7 +9,7 @@ use ottla_broker::principal::Principal;
 use ottla_metadata::TokenChange;
 
 impl Context {
-    /// Refuses a client that is unknown, or that has logged in with such a token itself.
+    /// Rejects a client that is anonymous or that authenticated with a delegation token.
     pub fn authorize_token_request(&self) -> Result<(), ErrorCode> {
         match self.principal.is_by_token || self.principal.is(&Principal::anonymous().to_string()) {
             true => Err(ErrorCode::DelegationTokenRequestNotAllowed),
@@ -17,13 +17,14 @@ impl Context {
         }
     }
 
-    /// Refuses requests where no secret for tokens is set.
+    /// Rejects the request if no delegation token secret is configured.
     pub fn check_tokens_enabled(&self) -> Result<(), ErrorCode> {
         let are_enabled = self.services.logins.token_passwords.are_enabled();
         are_enabled.then_some(()).ok_or(ErrorCode::DelegationTokenAuthDisabled)
     }
 
-    /// Changes when the token with this HMAC expires; that time, in milliseconds since 1970.
+    /// Changes the expiry time of the token with this HMAC, and returns the new time in milliseconds since the Unix
+    /// epoch.
     pub async fn change_token(&self, hmac: &[u8], change: TokenChange) -> Result<i64, ApiError> {
         let id = self.token_with(hmac)?;
         let requester = self.principal.to_string();
@@ -38,7 +39,7 @@ impl Context {
         self.within(self.services.config.load().broker().request_timeout_ms, changed).await
     }
 
-    /// The id of the token with this HMAC, for a client that may ask.
+    /// Returns the ID of the token with this HMAC, if the client may send token requests.
     fn token_with(&self, hmac: &[u8]) -> Result<String, ErrorCode> {
         self.authorize_token_request()?;
         self.check_tokens_enabled()?;

@@ -1,8 +1,8 @@
-//! The resources that each request names, and the answers for those that the client may not use.
+//! Authorizes the resources that each request names, and builds the error responses for those that are denied.
 //!
-//! A cluster operation, a group or a transactional id that is denied refuses the request. Of topics and of groups in a
-//! list only the denied ones are refused: they are taken out of the request, the handler answers the others, and their
-//! errors are added to its answer (as in Kafka's `KafkaApis` and `ControllerApis`).
+//! A denied cluster operation, group or transactional ID fails the whole request. In a list of topics or groups, only
+//! the denied entries fail: they are removed from the request, the handler processes the rest, and their errors are
+//! added to its response (as in Kafka's `KafkaApis` and `ControllerApis`).
 //!
 //! Invariant: a handler never sees what was denied.
 
@@ -62,18 +62,18 @@ use ottla_records::BatchHeader;
 use ottla_wire::bridge;
 use ottla_wire::reply::Body;
 
-/// The decision about a request.
+/// The authorization result for a request.
 pub enum Verdict<A> {
-    /// The handler answers.
+    /// The handler processes the whole request.
     Allowed,
-    /// The handler answers what is left of the request, and this adds the rest to its answer.
+    /// The handler processes what is left of the request, and this function adds the denied parts to its response.
     Partly(Box<dyn FnOnce(&mut A) + Send>),
-    /// This is the answer.
+    /// The request is denied with this response.
     Denied(A),
 }
 
 impl<A: Send + 'static> Verdict<A> {
-    /// The handler's reply, with the errors of what was denied.
+    /// Adds the errors for the denied resources to the handler's reply.
     pub fn complete(self, reply: Reply<A>) -> Reply<A> {
         match (self, reply) {
             (Verdict::Allowed, reply) => reply,
@@ -94,14 +94,14 @@ impl<A: Send + 'static> Verdict<A> {
 
 /// A request that knows which resources it names.
 pub trait Authorized: Request {
-    /// What the handler of the API answers.
+    /// The response type of the API's handler.
     type Answer;
 
-    /// Takes out of the request what `access` denies.
+    /// Removes the resources that `access` denies from the request.
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Answer>;
 }
 
-/// Takes the elements out of `list` that `check` refuses, with their errors.
+/// Removes the elements that `check` denies from `list`, and returns them with their error codes.
 fn take<T>(list: &mut Vec<T>, check: impl Fn(&T) -> Result<(), ErrorCode>) -> Vec<(T, i16)> {
     let mut denied = Vec::new();
     for element in std::mem::take(list) {
@@ -113,7 +113,8 @@ fn take<T>(list: &mut Vec<T>, check: impl Fn(&T) -> Result<(), ErrorCode>) -> Ve
     denied
 }
 
-/// Takes the elements out of `list` that `check` refuses; `add` adds each of them, with its error, to the answer.
+/// Removes the elements that `check` denies from `list`. `add` later adds each of them, with its error code, to the
+/// response.
 fn take_denied<T: Send + 'static, A: 'static>(
     list: &mut Vec<T>,
     check: impl Fn(&T) -> Result<(), ErrorCode>,
@@ -143,14 +144,15 @@ macro_rules! authorized {
 
 mod groups;
 
-/// APIs that require nothing, or whose handlers ask themselves.
+/// For APIs that require no permission, or whose handlers perform their own checks.
 macro_rules! allowed {
     ($($request:ident => $answer:ty),* $(,)?) => {
         $(authorized!($request => $answer, |_request, _access| Verdict::Allowed);)*
     };
 }
 
-/// APIs that a check refuses as a whole, with one error at the top of the answer; `message`: which has a text, too.
+/// For APIs that one check denies as a whole, with a top-level error code in the response. `message` marks the
+/// responses that also have an error message field.
 macro_rules! refused_at_the_top {
     (|$this:ident, $access:ident| $check:expr, $($request:ident => $answer:ident $($message:ident)?),* $(,)?) => {
         $(authorized!($request => $answer, |$this, $access| match $check {
@@ -174,7 +176,7 @@ allowed! {
     ShareFetchRequest => Body,
 }
 
-// As those above, but their handlers make no check that a fault could refuse.
+// Like the APIs above, but their handlers perform no check that an injected fault could fail.
 refused_at_the_top! { |_request, access| access.check_fault(None),
     ApiVersionsRequest => ApiVersionsResponse,
     CreateDelegationTokenRequest => CreateDelegationTokenResponse,
@@ -203,7 +205,7 @@ refused_at_the_top! { |_request, access| access.cluster(),
     UpdateRaftVoterRequest => UpdateRaftVoterResponse,
 }
 
-// Nodes ask the controller for their pages of health.
+// Nodes send this request to the controller for their health pages.
 refused_at_the_top! { |_request, access| if access.is_node_at_controller() { Ok(()) } else { access.cluster() },
     DescribeQuorumRequest => DescribeQuorumResponse message,
 }
@@ -214,7 +216,7 @@ refused_at_the_top! { |request, access| access.group(&request.group_id),
     SyncGroupRequest => SyncGroupResponse,
 }
 
-// Every client may ask a broker; on a listener of controllers it is a request of an administrator.
+// Any client may send this request to a broker. On a controller listener, it requires permission on the cluster.
 refused_at_the_top! { |_request, access| if access.to_controller { access.cluster() } else { access.check_fault(None) },
     DescribeClusterRequest => DescribeClusterResponse message,
 }
@@ -266,7 +268,7 @@ refused_at_the_top! { |request, access| {
 }
 
 authorized!(AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, |request, access| {
-    // From version 4 on a broker asks.
+    // Versions 4 and later are sent by brokers.
     if access.version >= 4 {
         return match access.cluster() {
             Ok(()) => Verdict::Allowed,
@@ -278,7 +280,7 @@ authorized!(AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, |request, a
     if id.is_ok() && topics.iter().all(|topic| access.topic(&topic.name).is_ok()) {
         return Verdict::Allowed;
     }
-    // None is added if one must not be.
+    // If any partition is denied, none is added.
     let result = |topic: &AddPartitionsToTxnTopic| {
         let code = id.and_then(|()| access.topic(&topic.name)).err().unwrap_or(ErrorCode::OperationNotAttempted);
         let partitions = topic.partitions.iter().map(|index| {
@@ -363,7 +365,7 @@ authorized!(ElectLeadersRequest => ElectLeadersResponse, |request, access| match
             ReplicaElectionResult::default().with_topic(topic.topic.clone()).with_partition_result(results)
         });
         let answer = ElectLeadersResponse::default().with_replica_election_results(topics.collect());
-        // Version 0 has no place for an error at the top.
+        // Version 0 has no top-level error code.
         Verdict::Denied(if access.version == 0 { answer } else { answer.with_error_code(code.code()) })
     }
 });
@@ -526,7 +528,7 @@ authorized!(OffsetDeleteRequest => OffsetDeleteResponse, |request, access| match
         &mut request.topics,
         |topic| access.topic(&topic.name),
         |answer: &mut OffsetDeleteResponse, topic, code| {
-            // An error of the group stands for all topics.
+            // A group-level error applies to all topics.
             if answer.error_code != 0 {
                 return;
             }
@@ -540,8 +542,8 @@ authorized!(OffsetDeleteRequest => OffsetDeleteResponse, |request, access| match
     ),
 });
 
-/// Removes the topics that `check` refuses from an answer about `all` topics; if they were named, has them say the
-/// error.
+/// Removes the topics that `check` denies from a response for `all` topics. If the request named the topics, sets their
+/// error codes instead.
 macro_rules! hide_offsets {
     ($topics:expr, $all:expr, $check:expr) => {
         $topics.retain_mut(|topic| match $check(topic) {
@@ -559,7 +561,8 @@ macro_rules! hide_offsets {
 
 authorized!(OffsetFetchRequest => OffsetFetchResponse, |request, access| {
     let access = access.clone();
-    // Before version 8 there is one group, and before version 2 its error stands in every partition.
+    // Before version 8 a request has a single group, and before version 2 the group's error is repeated in every
+    // partition.
     if access.version < 8 {
         let (group, all) = (access.group(&request.group_id), request.topics.is_none());
         return match group {
@@ -671,7 +674,7 @@ authorized!(CreateTopicsRequest => CreateTopicsResponse, |request, access| {
     let denied = take(&mut request.topics, |topic| access.topic(&topic.name));
     let access = access.clone();
     Verdict::Partly(Box::new(move |answer: &mut CreateTopicsResponse| {
-        // Before version 5 settings are not shown.
+        // Before version 5 the response does not include topic configs.
         let may_not_see =
             |name: &str| access.version >= 5 && !access.may(Operation::DescribeConfigs, ResourceType::Topic, name);
         for topic in answer.topics.iter_mut().filter(|topic| topic.error_code == 0 && may_not_see(&topic.name)) {
@@ -701,11 +704,11 @@ authorized!(DeleteTopicsRequest => DeleteTopicsResponse, |request, access| {
         let result = DeletableTopicResult::default().with_name(name).with_topic_id(id);
         result.with_error_code(code).with_error_message(None)
     };
-    // A client that may describe topics learns that one does not exist.
+    // A client with Describe permission on a topic may learn that it does not exist.
     let check = |name: &str, id: TopicId| {
         let is_known_missing = id.is_zero() && !access.exists(name);
         let may_know = || access.may(Operation::Describe, ResourceType::Topic, name);
-        // It is answered here: the handler would delete a topic that has been made meanwhile.
+        // Respond here, because the handler would delete a topic that was created in the meantime.
         let told = |code| match code {
             ErrorCode::TopicAuthorizationFailed if is_known_missing && may_know() => ErrorCode::UnknownTopicOrPartition,
             code => code,
@@ -722,7 +725,8 @@ authorized!(DeleteTopicsRequest => DeleteTopicsResponse, |request, access| {
     }))
 });
 
-/// Refuses the settings of a resource; those of brokers, of their loggers and of subscriptions belong to the cluster.
+/// Authorizes access to the configs of a resource. Broker, broker logger and client metrics configs are authorized
+/// against the cluster.
 fn check_config(access: &Access, resource_type: i8, name: &str) -> Result<(), ErrorCode> {
     match resource_type {
         resource::TOPIC => access.topic(name),

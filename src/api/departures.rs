@@ -1,7 +1,8 @@
-//! Tells a consumer that was shut down from one that left its group and lives on, as one does that exceeds
-//! `max.poll.interval.ms`: the second keeps its connection.
+//! Distinguishes a consumer that was shut down from one that left its group but is still running, for example after
+//! exceeding `max.poll.interval.ms`. The latter keeps its connection open.
 //!
-//! Invariants: there is one short task for each member that the coordinator has let go. It keeps no connection alive.
+//! Invariants: there is one short-lived task for each member that has left its group. The task does not keep the
+//! connection alive.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use crate::context::{Connection, Context, Services};
 use ottla_coordinator::group::{GroupId, MemberId, MemberStillConnected};
 
-/// A request by which a member leaves without a reason.
+/// Watches the connection of a member that leaves its group without giving a reason.
 pub(crate) struct DepartureWatch {
     services: Weak<Services>,
     connection: Weak<Connection>,
@@ -26,7 +27,7 @@ impl DepartureWatch {
         }
     }
 
-    /// The member has left. If its connection stays open, its coordinator is told so.
+    /// Starts the watch after the member has left. If its connection stays open, the coordinator is notified.
     pub(crate) fn begin(self) {
         let Some(env) = self.services.upgrade().map(|services| services.env.clone()) else { return };
         let wait = Duration::from_millis(MemberStillConnected::AFTER_MS.unsigned_abs());
@@ -34,7 +35,7 @@ impl DepartureWatch {
             env.sleep(wait).await;
             let Some(services) = self.services.upgrade().filter(|_| self.connection.strong_count() > 0) else { return };
             let group = self.news.group.clone();
-            // Another coordinator has no history of the member.
+            // Errors are ignored, because a new coordinator has no history for the member.
             let _ = services.groups.send(&group, self.news).await;
         });
     }

@@ -1,6 +1,8 @@
-//! From a frame to a reply: header, row, version, guard, decode, handler, encode.
+//! Turns a request frame into a reply: parse the header, look up the API row, check the version, run the guard, decode,
+//! call the handler, encode.
 //!
-//! Invariants: nothing is decoded that the guard has not walked. A refusal is logged once and closes the connection.
+//! Invariants: nothing is decoded until the guard has validated it. A rejected frame is logged once and closes the
+//! connection.
 
 pub(crate) mod codec;
 mod with_faults;
@@ -27,7 +29,7 @@ use ottla_wire::PRIVATE_API;
 use ottla_wire::header;
 use ottla_wire::reply::{Body, Response, ResponseTo};
 
-/// Handles one frame. When this returns, everything that must keep the order of the connection is done.
+/// Handles one frame. When this returns, all work that must follow the connection's request order is complete.
 pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, frame: Bytes) -> DispatchOutcome {
     let received = services.env.now();
     if let Some(sasl) = &connection.sasl {
@@ -48,7 +50,7 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
         return DispatchOutcome::Later(Box::pin(quorum_message(services, connection, frame)));
     }
     let is_envelope = broker_envelope::is_envelope(&services, &connection, &frame);
-    // The row of Envelope is among those of the controller's listeners.
+    // The API table lists Envelope under the controller listeners.
     let admitted = match admit_old(&frame, connection.controller || is_envelope, || services.serves_old_versions()) {
         Ok(admitted) => admitted,
         Err(refusal) => {
@@ -132,7 +134,7 @@ fn is_for_controller(ctx: &Context, api: &Api) -> bool {
     api.route == Route::Controller && !ctx.connection.controller
 }
 
-/// Runs the handler, and counts its time for the quota of the client.
+/// Runs the handler, and charges its time to the client's request quota.
 async fn run(ctx: Context, api: &'static Api, body: Bytes) -> DispatchOutcome {
     let spent = ctx.spent.clone();
     match (timed(spent.as_deref(), (api.run)(ctx, body)).await, spent) {
@@ -154,7 +156,7 @@ async fn run_on_controller(ctx: Context, api: &'static Api, frame: Bytes, body: 
     DispatchOutcome::Later(Box::pin(forwarded(ctx, api, frame, body)))
 }
 
-/// The response to a message of the metadata quorum, from another controller or from a broker.
+/// Handles a metadata quorum message from another controller or from a broker, and returns the response.
 async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, frame: Bytes) -> Option<Response> {
     let refused = match header::parse(&frame) {
         _ if !services.may_act_as_node(&connection) => {
@@ -178,7 +180,8 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
     None
 }
 
-/// The response of the active controller, or of this node if no controller takes the request.
+/// Forwards the request and returns the active controller's response, or this node's response if no controller accepts
+/// the request.
 async fn forwarded(ctx: Context, api: &'static Api, frame: Bytes, body: Bytes) -> Option<Response> {
     loop {
         let outcome = match gated_requests::is_rejected(&ctx, &body) {

@@ -1,10 +1,11 @@
-//! Faults that a test orders for the next requests of an API: an error, a late answer, or none.
+//! Fault injection: a test can make the next requests of an API return an error, respond late, or not respond at all.
 //!
-//! An error takes the way of a denial by the authorizer (`denials`), which knows where each answer has room for one. It
-//! counts when a check first returns it, so a request that does not name the fault's topic leaves the fault alone.
+//! An injected error follows the same path as an authorizer denial (`denials`), which knows where each response has an
+//! error field. The fault counts as hit when a check first returns its error, so a request that does not name the
+//! fault's topic does not consume it.
 //!
-//! Invariants: only the nodes of `ottla dev` have a table of faults. Requests of brokers and of their services never
-//! meet a fault. A request meets one fault at most. With an error it is not carried out, as far as the error goes.
+//! Invariants: only `ottla dev` nodes have a fault table. Requests from brokers and their services never trigger a
+//! fault. A request triggers at most one fault. The parts of a request that an injected error covers are not executed.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,28 +17,29 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_wire::header::RequestHead;
 
-/// The most faults in a table. Spent ones make room for new ones.
+/// The maximum number of faults in a table. Exhausted faults are evicted to make space for new ones.
 pub const REQUEST_FAULTS_MAX: usize = 1000;
 
-/// What happens to a request.
+/// The effect of a fault on a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FaultEffect {
-    /// It is refused: as a whole, or for this topic only.
+    /// The request is rejected, either as a whole or for this topic only.
     Error { code: ErrorCode, topic: Option<String> },
-    /// Its answer leaves this long after its arrival, at the earliest.
+    /// The response is sent no earlier than this long after the request arrived.
     Delay(Duration),
-    /// Its connection closes instead of the answer.
+    /// The connection is closed instead of sending the response.
     Drop,
 }
 
-/// An effect, and the requests that it is for.
+/// A fault: an effect, and the requests that it applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestFault {
     pub api_key: i16,
     pub effect: FaultEffect,
     pub node: Option<BrokerId>,
     pub client_id: Option<String>,
-    /// How many more requests it is for; `None`: all, until the table is cleared.
+    /// The number of remaining requests that the fault applies to. `None` means all requests until the table is
+    /// cleared.
     pub left: Option<u32>,
 }
 
@@ -46,21 +48,21 @@ pub struct RequestFault {
 pub struct InjectedFault {
     pub id: u64,
     pub fault: RequestFault,
-    /// The requests that have met it.
+    /// The number of requests that have triggered the fault.
     pub hits: u64,
 }
 
 /// The faults of a cluster, in the order in which they were added and in which they apply.
 #[derive(Default)]
 pub struct RequestFaults {
-    /// The last id, and the faults.
+    /// The last assigned fault ID, and the faults.
     table: Mutex<(u64, Vec<InjectedFault>)>,
     /// Changes when the table is cleared, which ends the delays.
     cleared: watch::Sender<()>,
 }
 
 impl RequestFaults {
-    /// Adds a fault; `None` if the table is full of faults that are not spent.
+    /// Adds a fault. Returns `None` if the table is full and no fault is exhausted.
     pub fn add(&self, fault: RequestFault) -> Option<InjectedFault> {
         let (last_id, faults) = &mut *self.table.lock();
         if faults.len() >= REQUEST_FAULTS_MAX {
@@ -71,30 +73,30 @@ impl RequestFaults {
         faults.last().cloned()
     }
 
-    /// All faults, also the spent ones.
+    /// Returns all faults, including exhausted ones.
     pub fn list(&self) -> Vec<InjectedFault> {
         self.table.lock().1.clone()
     }
 
-    /// Removes all faults, and lets delayed answers go.
+    /// Removes all faults, and releases delayed responses.
     pub fn clear(&self) {
         self.table.lock().1.clear();
         self.cleared.send_replace(());
     }
 }
 
-/// A request of a client, on a node with a table of faults.
+/// A client request on a node that has a fault table.
 pub(crate) struct FaultTarget {
     faults: Arc<RequestFaults>,
     api_key: i16,
     node: BrokerId,
     client_id: Arc<str>,
-    /// The error that this request has met, and the topic that it is limited to.
+    /// The error that was injected into this request, and the topic that it is limited to.
     error: OnceLock<(ErrorCode, Option<String>)>,
 }
 
 impl FaultTarget {
-    /// `None` if no fault waits for this request.
+    /// Returns `None` if no fault matches this request.
     pub(crate) fn of(faults: &Arc<RequestFaults>, node: BrokerId, request: &RequestHead) -> Option<FaultTarget> {
         let faults = Arc::clone(faults);
         let client_id = Arc::clone(&request.client_id);
@@ -103,7 +105,7 @@ impl FaultTarget {
         is_awaited.then_some(target)
     }
 
-    /// Refuses the request, or its part for `topic`, if a fault says so.
+    /// Fails the request, or its part for `topic`, if an error fault applies.
     pub(crate) fn check(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
         self.check_for(topic, |_| true)
     }
@@ -121,7 +123,7 @@ impl FaultTarget {
         self.error.get().filter(|(_, limit)| covers(limit)).map_or(Ok(()), |(code, _)| Err(*code))
     }
 
-    /// The same request with its error for all topics; `None` if it has met no error.
+    /// Returns a copy whose injected error applies to all topics, or `None` if no error was injected.
     pub(crate) fn refused_whole(&self) -> Option<Arc<FaultTarget>> {
         let faults = Arc::clone(&self.faults);
         let client_id = Arc::clone(&self.client_id);
@@ -129,14 +131,16 @@ impl FaultTarget {
         Some(Arc::new(FaultTarget { faults, client_id, error, ..*self }))
     }
 
-    /// The delay or the drop that a finished answer meets, and what changes when the table is cleared.
+    /// Takes the delay or drop fault that applies to a finished response, together with a receiver that is notified
+    /// when the table is cleared.
     pub(crate) fn take_for_response(&self) -> Option<(FaultEffect, watch::Receiver<()>)> {
         let cleared = self.faults.cleared.subscribe();
         let applies = |effect: &FaultEffect| !matches!(effect, FaultEffect::Error { .. });
         Some((self.take(applies, |_| self.error.get().is_none())?, cleared))
     }
 
-    /// Counts this request for the first fault that it meets and that `applies`, if that one `is_wanted`.
+    /// Finds the first fault that matches this request and satisfies `applies`. If it also satisfies `is_wanted`,
+    /// records a hit and returns its effect.
     fn take(
         &self,
         applies: impl Fn(&FaultEffect) -> bool,

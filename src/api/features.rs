@@ -1,6 +1,7 @@
-//! The features this broker supports (KIP-584): name, lowest and highest level, and what a new cluster starts with.
+//! The features that this broker supports (KIP-584): their names, minimum and maximum levels, and initial levels in a
+//! new cluster.
 //!
-//! Only what is built is listed. Levels are Kafka's numbers, because tools print them by Kafka's names.
+//! Only implemented features are listed. Levels use Kafka's numbers, because tools print them with Kafka's names.
 
 use ottla_base::version::{LATEST_LEVEL, OTTLA_VERSION};
 
@@ -13,15 +14,16 @@ pub struct SupportedFeature {
     pub initial: i16,
 }
 
-/// `metadata.version` 7 is 3.3-IV3, the lowest Kafka 4 knows; 33 is 4.4-IV2. A cluster keeps its level until an
-/// operator raises it.
-/// `transaction.version` 2 raises the epoch of a producer with every transaction (KIP-890).
-/// `group.version` 1 has consumer groups whose coordinator assigns (KIP-848).
-/// `share.version` 1 has share groups (KIP-932), 2 their dead-letter queues (KIP-1191).
-/// `streams.version` 1 has streams groups (KIP-1071).
-/// `kraft.version` 1 is a quorum whose voters are in the log (KIP-853); a new cluster has it unless its settings name
-/// the voters.
-/// `ottla.version` gates Ottla's own features and formats.
+/// The supported features. A cluster keeps its `metadata.version` level until an operator raises it.
+///
+/// * `metadata.version` 7 is 3.3-IV3, the lowest that Kafka 4 supports; 33 is 4.4-IV2.
+/// * `transaction.version` 2 bumps the producer epoch with every transaction (KIP-890).
+/// * `group.version` 1 enables consumer groups with coordinator-side assignment (KIP-848).
+/// * `share.version` 1 enables share groups (KIP-932), and 2 their dead-letter queues (KIP-1191).
+/// * `streams.version` 1 enables streams groups (KIP-1071).
+/// * `kraft.version` 1 stores the quorum's voters in the log (KIP-853). A new cluster uses it unless its settings list
+///   the voters.
+/// * `ottla.version` gates Ottla's own features and formats.
 const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature { name: "kraft.version", min: 0, max: 1, initial: 1 },
     SupportedFeature { name: "metadata.version", min: 7, max: 33, initial: 33 },

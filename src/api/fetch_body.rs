@@ -1,5 +1,5 @@
-//! The body of a Fetch answer, encoded by hand so that large record batches are never copied: our own bytes, then
-//! slices of theirs.
+//! The body of a Fetch response. It is encoded by hand so that large record batches are never copied: the encoded
+//! fields are interleaved with slices of the batches.
 //!
 //! Invariant: for every version the bytes equal what the protocol crate would encode; a test compares them.
 
@@ -15,13 +15,14 @@ use ottla_partitions::private_fields::DURABLE_ENDS_TAG;
 use ottla_partitions::{DeferredReads, Divergence, Read};
 use ottla_wire::reply::{Body, streamed_body};
 
-/// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).
+/// The first version in which a response includes the current leader of partitions that this broker does not lead
+/// (KIP-951).
 pub const NAMES_LEADERS_SINCE: i16 = 16;
 
 /// Up to this many bytes of batches are copied into a response, which is cheaper than a slice for each.
 const COPIED_BYTES_MAX: usize = 3 << 10;
 
-/// One partition's part.
+/// The response for one partition.
 pub struct FetchedPartition {
     pub key: FetchKey,
     pub error: ErrorCode,
@@ -31,7 +32,7 @@ pub struct FetchedPartition {
     /// Aborted transactions as (producer id, first offset); `None` unless read_committed.
     pub aborted: Option<Vec<(i64, Offset)>>,
     pub diverging: Option<Divergence>,
-    /// Where a consumer should rather read (KIP-392).
+    /// The preferred read replica for a consumer (KIP-392).
     pub preferred: Option<BrokerId>,
     /// The current leader and its epoch, if this broker does not lead (KIP-951).
     pub leader: Option<(BrokerId, LeaderEpoch)>,
@@ -39,7 +40,7 @@ pub struct FetchedPartition {
 }
 
 impl FetchedPartition {
-    /// The part of a partition that was read.
+    /// Builds the response for a partition that was read successfully.
     pub(crate) fn of(key: FetchKey, read: Read) -> FetchedPartition {
         FetchedPartition {
             high_watermark: read.offsets.high_watermark,
@@ -53,7 +54,7 @@ impl FetchedPartition {
         }
     }
 
-    /// The part of a partition that cannot be read.
+    /// Builds the error response for a partition that cannot be read.
     pub fn refused(key: FetchKey, error: ErrorCode) -> FetchedPartition {
         FetchedPartition {
             key,
@@ -70,14 +71,14 @@ impl FetchedPartition {
     }
 }
 
-/// A whole answer.
+/// A complete Fetch response.
 pub struct Fetched {
     pub throttle_time_ms: i32,
     pub error: ErrorCode,
     pub session_id: i32,
-    /// Partitions in order; neighbours of the same topic are grouped.
+    /// The partitions in order. Adjacent partitions of the same topic are grouped.
     pub partitions: Vec<FetchedPartition>,
-    /// The nodes of the leaders that partitions name.
+    /// The endpoints of the leaders that the partitions refer to.
     pub nodes: Vec<Node>,
 }
 
@@ -87,27 +88,29 @@ pub(super) struct BodyWriter {
     done: Vec<Bytes>,
     pub(super) current: BytesMut,
     copied_bytes_left: usize,
-    /// What follows `done`, from the first deferred records on.
+    /// The parts that follow `done`, starting with the first deferred records.
     streamed: Vec<ResponsePart>,
-    /// By the number of partitions before each, and that number for the next one.
+    /// The deferred records, keyed by the partition's position in the response. `partitions` is the position of the
+    /// next one.
     pub(super) deferred: DeferredReads,
     partitions: usize,
 }
 
 impl Fetched {
-    /// Encodes the answer as consecutive slices.
+    /// Encodes the response as consecutive slices.
     pub fn encode(self, version: i16) -> Vec<Bytes> {
         self.encode_for(version, false)
     }
 
-    /// The same. `confirms_durable_ends` tells a follower that it may fetch while it syncs.
+    /// Encodes the response as consecutive slices. `confirms_durable_ends` signals to a follower that it may fetch
+    /// while it syncs.
     pub fn encode_for(self, version: i16, confirms_durable_ends: bool) -> Vec<Bytes> {
         let mut body = self.write(BodyWriter::new(version), confirms_durable_ends);
         body.cut();
         body.done
     }
 
-    /// The same, with the batches that some partitions have deferred.
+    /// Like `encode_for`, but includes the batches that some partitions have deferred.
     pub(crate) fn encode_streamed(self, version: i16, confirms_durable_ends: bool, deferred: DeferredReads) -> Body {
         self.write(BodyWriter { deferred, ..BodyWriter::new(version) }, confirms_durable_ends).finish()
     }
@@ -145,7 +148,7 @@ fn same_topic(one: &FetchKey, other: &FetchKey) -> bool {
 }
 
 impl BodyWriter {
-    /// A body with the lengths and tags of this version of Fetch.
+    /// Creates a writer that uses the length and tag encoding of this Fetch version.
     pub(super) fn new(version: i16) -> BodyWriter {
         let current = BytesMut::with_capacity(256 + COPIED_BYTES_MAX);
         BodyWriter {
@@ -167,7 +170,7 @@ impl BodyWriter {
         put_varint(&mut self.current, value.into());
     }
 
-    /// The length of an array.
+    /// Writes the length of an array.
     pub(super) fn count(&mut self, length: usize) {
         if self.flexible() {
             self.varint(length as u32 + 1);
@@ -176,7 +179,7 @@ impl BodyWriter {
         }
     }
 
-    /// No tagged fields.
+    /// Writes an empty set of tagged fields.
     pub(super) fn tags(&mut self) {
         if self.flexible() {
             self.current.put_u8(0);
@@ -220,14 +223,14 @@ impl BodyWriter {
             let leader = part.leader.filter(|_| self.version >= NAMES_LEADERS_SINCE);
             self.current.put_u8(u8::from(part.diverging.is_some()) + u8::from(leader.is_some()));
             if let Some(diverging) = part.diverging {
-                // Number 0, then its size (epoch, end offset, no tags of its own).
+                // Tag 0, then its size (epoch, end offset, no nested tags).
                 self.current.put_slice(&[0, 13]);
                 self.current.put_i32(diverging.epoch);
                 self.current.put_i64(diverging.end_offset);
                 self.current.put_u8(0);
             }
             if let Some((id, epoch)) = leader {
-                // Number 1, then its size (leader, epoch, no tags of its own).
+                // Tag 1, then its size (leader, epoch, no nested tags).
                 self.current.put_slice(&[1, 9]);
                 self.current.put_i32(id.0);
                 self.current.put_i32(epoch);
@@ -236,7 +239,7 @@ impl BodyWriter {
         }
     }
 
-    /// The tagged fields of the whole answer: the nodes, if there are any, and the private field for a follower.
+    /// Writes the top-level tagged fields: the node endpoints, if there are any, and the private field for a follower.
     fn last_tags(&mut self, nodes: &[Node], confirms_durable_ends: bool) {
         if !self.flexible() {
             return;
@@ -246,7 +249,7 @@ impl BodyWriter {
         if has_nodes {
             let mut field = BodyWriter::new(self.version);
             field.node_list(nodes);
-            // Number 0, then its size.
+            // Tag 0, then its size.
             self.current.put_u8(0);
             self.varint(field.current.len() as u32);
             self.current.put_slice(&field.current);
@@ -257,7 +260,7 @@ impl BodyWriter {
         }
     }
 
-    /// An array of nodes.
+    /// Writes an array of nodes.
     pub(super) fn node_list(&mut self, nodes: &[Node]) {
         self.count(nodes.len());
         for node in nodes {
@@ -269,7 +272,7 @@ impl BodyWriter {
         }
     }
 
-    /// A string of the flexible versions, or null.
+    /// Writes a nullable string in the encoding of the flexible versions.
     pub(super) fn string(&mut self, text: Option<&str>) {
         self.varint(text.map_or(0, |text| text.len() as u32 + 1));
         self.current.put_slice(text.unwrap_or_default().as_bytes());

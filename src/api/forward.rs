@@ -1,14 +1,13 @@
-//! Forwards requests that the controller decides, from the broker that received them to the active controller, in an
-//! Envelope (KIP-590).
+//! Forwards controller requests from the broker that received them to the active controller, in an Envelope (KIP-590).
 //!
 //! The envelope holds the request with its header, the client's principal and its address. The active controller runs
-//! the same handler, and its response goes back unchanged. A broker whose node is the active controller runs the
+//! the same handler, and its response is returned unchanged. A broker whose node is the active controller runs the
 //! handler itself.
 //!
-//! Invariants: a request is sent again only if the controller answers `NOT_CONTROLLER` or has not received it; one that
-//! may have taken effect is never repeated. A controller that loses its role while it handles a request says so in the
-//! envelope, as in Kafka (`RequestChannel.buildResponseSend`). If no controller takes the request in time, the handler
-//! runs here and answers `NOT_CONTROLLER` in the form of its API.
+//! Invariants: a request is resent only if the controller responds with `NOT_CONTROLLER` or has not received it; a
+//! request that may have taken effect is never repeated. A controller that loses leadership while handling a request
+//! reports this in the envelope, as in Kafka (`RequestChannel.buildResponseSend`). If no controller accepts the request
+//! in time, the handler runs locally and returns `NOT_CONTROLLER` in the response format of its API.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use ottla_peer::PeerFailed;
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Response, ResponseTo};
 
-/// Timeout for finding a controller that takes a request, and for its response (`request.timeout.ms`).
+/// Timeout for finding a controller that accepts a request, and for its response (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pause before another attempt.
@@ -36,20 +35,20 @@ const RETRY: Duration = Duration::from_millis(50);
 pub enum Forwarded {
     /// The controller's response.
     Answered(Response),
-    /// No controller took the request. Its handler runs here, and refuses it unless this node has become the
+    /// No controller accepted the request. Its handler runs locally, and rejects it unless this node has become the
     /// controller.
     NotTaken,
     /// The request may have taken effect, but there is no response: the client's connection closes.
     Lost,
 }
 
-/// The time until which a request is offered to controllers.
+/// The deadline for forwarding a request to a controller.
 fn deadline(ctx: &Context) -> Instant {
     ctx.received + TIMEOUT
 }
 
-/// True, after a pause, if this node lost the controller's role while it handled the request, and there is time to ask
-/// the new controller.
+/// Returns true, after a pause, if this node stopped being the active controller while handling the request and there
+/// is time left to retry with the new controller.
 pub async fn may_retry(ctx: &Context) -> bool {
     let env = &ctx.services.env;
     let may = ctx.take_not_controller() && env.now() < deadline(ctx);
@@ -59,7 +58,8 @@ pub async fn may_retry(ctx: &Context) -> bool {
     may
 }
 
-/// Sends the request in `frame` to the active controller, until one takes it or its deadline has passed.
+/// Sends the request in `frame` to the active controller, retrying until a controller accepts it or the deadline has
+/// passed.
 pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
     let services = &ctx.services;
     let deadline = deadline(ctx);
@@ -142,8 +142,8 @@ fn open(ctx: &Context, reply: EnvelopeResponse) -> EnvelopeContent {
     }
 }
 
-/// The connection of the client whose request is in an envelope that came `through` a broker's connection; `None` if
-/// its principal or address is malformed.
+/// Returns a connection that represents the client of an envelope received `through` a broker's connection, or `None`
+/// if the client's principal or address is malformed.
 pub fn client_connection(id: u64, through: &Connection, request: &EnvelopeRequest) -> Option<Arc<Connection>> {
     let mut connection = enveloped_client(through, request)?;
     connection.id = id;

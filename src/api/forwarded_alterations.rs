@@ -1,7 +1,7 @@
-//! Forwards changes of settings to the controller, if that is another node (`ForwardingManager`).
+//! Forwards config changes to the controller when it runs on another node (`ForwardingManager`).
 //!
-//! Invariant: only changes that this broker has found well formed are sent, each resource once, so that a result
-//! belongs to the resource that it names.
+//! Invariant: only changes that this broker has validated as well-formed are sent, and each resource is sent once, so
+//! that every result can be matched to its resource.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ use ottla_base::error::{ApiError, ErrorCode};
 const ALTER_CONFIGS_VERSION: i16 = 2;
 const INCREMENTAL_ALTER_CONFIGS_VERSION: i16 = 1;
 
-/// The controller's results by type and name of the resource.
+/// The controller's results, keyed by resource type and name.
 type ResultsByResource = BTreeMap<(i8, String), Result<(), ApiError>>;
 
-/// Sends the changes to the active controller; results in the order of `asked`. `None` if no controller took them: then
-/// this node decides.
+/// Sends the changes to the active controller, and returns the results in the order of `asked`. Returns `None` if no
+/// controller accepted them, in which case this node handles them.
 pub async fn forward_alterations(
     ctx: &Context,
     requested: &[RequestedAlteration<'_>],
@@ -93,7 +93,7 @@ async fn forward_replacements(
     ))
 }
 
-/// The result of one resource, under its type and name.
+/// Returns the result for one resource, keyed by its type and name.
 fn result(kind: i8, name: &str, code: i16, message: Option<StrBytes>) -> ((i8, String), Result<(), ApiError>) {
     let outcome = match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),

@@ -1,4 +1,5 @@
-//! Finds the forwarded requests that the feature gate rejects, while the active controller is too old to do so.
+//! Applies the feature gate to requests before they are forwarded, for as long as the active controller is too old to
+//! apply it.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{CreateAclsRequest, CreateTopicsRequest};
@@ -49,7 +50,8 @@ pub(crate) fn check_alteration(
     )
 }
 
-/// A controller with a gate knows the features of level 1. It may not know a later one, and would store its setting.
+/// Checks the features that the controller may not check. A controller that has a feature gate knows the level 1
+/// features, but it may not know a later feature and would store its setting.
 fn check(ctx: &Context, features: impl Iterator<Item = &'static GatedFeature>) -> Result<(), ApiError> {
     let metadata = &ctx.services.metadata;
     let is_ungated = is_controller_ungated(metadata);

@@ -8,11 +8,12 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_coordinator::TypedRequest;
 use ottla_coordinator::group::{GroupId, GroupShard};
 
-/// A group, the operations that the client may do on it, and the group's description or an error.
+/// A group ID, the client's authorized operations on the group, and the group's description or an error.
 pub type DescriptionOutcome<D> = (GroupId, i32, Result<D, ApiError>);
 
-/// Sends `describe` to the coordinator of each group; the outcomes are in the order of `ids`. `is_served` is false
-/// while this type of group is switched off, and `with_operations` says whether the client asked for its operations.
+/// Sends `describe` to the coordinator of each group, and returns the outcomes in the order of `ids`. `is_served` is
+/// false while this group type is disabled. `with_operations` is true if the client requested its authorized
+/// operations.
 pub fn describe_groups<Q, D: Send + 'static>(
     ctx: &Context,
     ids: impl Iterator<Item = GroupId>,

@@ -1,11 +1,12 @@
-//! The transport of a client that lives in the broker and acts as a given principal, such as a user of an HTTP service.
+//! The transport for a client that runs inside the broker and acts as a given principal, such as a user of an HTTP
+//! service.
 //!
-//! Requests for this broker go through [`dispatch`], and those for another broker in an envelope (`broker_envelope`).
-//! Either way they meet the ACLs and quotas of a client on the inter-broker listener.
+//! Requests for this broker go through [`dispatch`], and requests for another broker are sent in an envelope
+//! (`broker_envelope`). Either way, they are subject to the ACLs and quotas of a client on the inter-broker listener.
 //!
-//! Invariants: a throttled client is not served by that broker until its throttle time has passed (KIP-219), also if
-//! its callers stop waiting. Requests for one broker are handled in their order. Envelopes go only to addresses in the
-//! metadata image. A client keeps nothing of a stopped broker open.
+//! Invariants: a throttled client is not served by that broker until its throttle time has passed (KIP-219), even if
+//! its callers stop waiting. Requests for one broker are handled in order. Envelopes are sent only to addresses in the
+//! metadata image. A client keeps no resources of a stopped broker open.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,15 +36,17 @@ use ottla_client::{
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Response, ResponseTo};
 
-/// Set in the connection ids of in-process clients; the listeners count theirs from zero.
+/// The bit that is set in the connection IDs of in-process clients. Listeners number their connections from zero.
 const IN_PROCESS_ID: u64 = 1 << 63;
-/// How long the response to an envelope is awaited at least, for the throttle time in it.
+/// The minimum time to wait for the response to an envelope, which is needed for its throttle time.
 const ENVELOPE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
-/// A client of this cluster with the rights and quotas of `principal` at `address`. The caller has authenticated it.
+/// Creates a client of this cluster with the permissions and quotas of `principal` at `address`. The caller must have
+/// authenticated the principal.
 ///
-/// The client is throttled as one connection to each broker is, so keep it for as long as its user is active. It has no
-/// lasting connection to other brokers: share sessions and client telemetry do not work there. `acks=0` is refused.
+/// The client is throttled like a single connection to each broker, so keep it for as long as its user is active. It
+/// has no persistent connection to other brokers, so share sessions and client telemetry do not work there. `acks=0` is
+/// rejected.
 pub fn in_process_client(
     services: &Arc<Services>,
     principal: Principal,
@@ -56,7 +59,7 @@ pub fn in_process_client(
     let mut connection = Connection::new(env.random_u64() | IN_PROCESS_ID, listener.as_str().into(), false, address);
     connection.is_in_process = true;
     connection.authenticated(principal);
-    // Only the id decides that a request stays in the process.
+    // The broker ID alone determines that a request is handled in-process, so the address can be a placeholder.
     let unregistered = BrokerAddress { id: Some(node), address: Address { host: "localhost".into(), port: 0 } };
     let here = address_of(&services.metadata.image(), &listener, node).unwrap_or(unregistered);
     let routes = WeakRoutes(Arc::downgrade(services));
@@ -70,7 +73,8 @@ pub fn in_process_client(
         envelopes: KafkaClient::routed_by(routes, services.connector.clone(), broker_envelope::CLIENT_ID),
         remote_turns: Mutex::default(),
     };
-    // It learns its routes from Metadata requests, not from the image, so that it sees only what its principal may.
+    // The client learns its routes from Metadata requests rather than from the image, so that it sees only what its
+    // principal is authorized to see.
     KafkaClient::over(transport, vec![here])
 }
 
@@ -78,20 +82,22 @@ struct DispatchTransport {
     env: Env,
     node: BrokerId,
     services: Weak<Services>,
-    /// What handlers on this broker see of the client.
+    /// The client's connection as seen by the handlers on this broker.
     connection: Arc<Connection>,
     client_id: Arc<str>,
-    /// Held while a request is dispatched here; waiters get it in their order.
+    /// Held while a request is dispatched locally. Waiters acquire it in FIFO order.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// Connections of this client alone, so that its waiting fetches delay no other client.
+    /// Connections dedicated to this client, so that its waiting fetches do not delay other clients.
     envelopes: KafkaClient,
     remote_turns: Mutex<BTreeMap<BrokerId, RemoteTurn>>,
 }
 
-/// Held while an envelope is on its way to one broker. It has the end of the throttle time that the broker last named.
+/// Held while an envelope to one broker is in flight. It stores when the throttle time last reported by that broker
+/// ends.
 type RemoteTurn = Arc<tokio::sync::Mutex<Option<Instant>>>;
 
-/// The routes of a broker for as long as it runs. Its metadata would keep its directory locked.
+/// Resolves routes through a weak reference to the broker, so it works only while the broker runs. A strong reference
+/// to the metadata would keep its directory locked.
 struct WeakRoutes(Weak<Services>);
 
 const STOPPED: &str = "the broker has stopped";
@@ -152,7 +158,7 @@ impl Transport for DispatchTransport {
 }
 
 impl DispatchTransport {
-    /// Has this broker handle a request. Returns the header and body of its response.
+    /// Dispatches a request on this broker. Returns the header and body of its response.
     async fn dispatch_here(&self, api_key: i16, frame: Bytes) -> Result<Bytes, PeerFailed> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         while let Some(until) = self.connection.throttled_until.get(|| self.env.now()) {
@@ -181,7 +187,8 @@ impl DispatchTransport {
         response.map(|response| response.without_size()).ok_or_else(closed)
     }
 
-    /// Has another broker handle a request. Returns the header and body of its response; `None` if this broker stops.
+    /// Sends a request to another broker in an envelope. Returns the header and body of its response, or `None` if this
+    /// broker stops.
     async fn send_envelope(
         &self,
         broker: BrokerId,
@@ -197,9 +204,9 @@ impl DispatchTransport {
         let principal = self.connection.principal();
         let envelope = forward::envelope(frame, &principal, self.connection.peer.ip());
         let envelopes = self.envelopes.with_request_timeout(timeout.max(ENVELOPE_TIMEOUT_MIN));
-        // A task reads the throttle time, because the caller may stop waiting.
+        // A separate task reads the throttle time, because the caller may stop waiting.
         let exchange = self.env.spawn(async move {
-            // The version is negotiated, so that a broker which takes no envelopes is named as such.
+            // The version is negotiated, so that the error is explicit if a broker does not support envelopes.
             let response = envelopes.attempt(Destination::Node(broker), 0..=0, &envelope, |response| {
                 Refusal::check(response.error_code, format_args!("request from {principal}"))?;
                 Ok(response.response_data.unwrap_or_default())

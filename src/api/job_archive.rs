@@ -1,9 +1,9 @@
-//! The topic that holds completed jobs after they have left the cluster metadata (decision 31).
+//! The topic that stores completed jobs after they have been removed from the cluster metadata (decision 31).
 //!
-//! Each batch has one record, the JSON of one job's facts. Its timestamp is the job's id, and its key is
-//! unique, so compaction removes nothing. A job may be there twice; the first copies ascend.
+//! Each batch has one record, which holds one job's details as JSON. The record's timestamp is the job ID, and its key
+//! is unique, so compaction removes nothing. A job may be stored twice; the first copies are in ascending ID order.
 //!
-//! Invariant: a job leaves the metadata only after the in-sync replicas of the topic have stored it.
+//! Invariant: a job is removed from the metadata only after the topic's in-sync replicas have stored it.
 
 use std::net::Ipv4Addr;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -26,7 +26,8 @@ use ottla_partitions::ArchivedJobs;
 use ottla_records::{BatchBuilder, records};
 
 const CLIENT_ID: &str = "ottla-orders";
-/// Completed jobs stay in the metadata until they are this many, or have this many hashes and ends together.
+/// Completed jobs stay in the metadata until their number, or their total number of hashes and end offsets, exceeds
+/// these limits.
 const KEPT_JOBS_MAX: usize = 100;
 const KEPT_ENTRIES_MAX: usize = 1 << 15;
 const JOBS_PER_ROUND: usize = 256;
@@ -40,12 +41,13 @@ const SETTINGS: [(&str, &str); 6] = [
     ("message.timestamp.before.max.ms", "9223372036854775807"),
 ];
 
-/// A client with which this broker acts for itself.
+/// Creates a client with which this broker acts on its own behalf.
 pub(crate) fn own_client(services: &Arc<Services>) -> KafkaClient {
     in_process_client(services, Principal::of_service(CLIENT_ID), (Ipv4Addr::LOCALHOST, 0).into(), CLIENT_ID)
 }
 
-/// Archives jobs while this is the active broker with the lowest id, and loads those that its logs lack.
+/// Archives jobs while this is the active broker with the lowest ID, and loads the archived jobs that its logs have not
+/// applied yet.
 pub async fn keep_job_archive(services: Arc<Services>) {
     let mut images = services.metadata.watch();
     let needs = ArchivedJobs::of(&services.partitions);
@@ -147,7 +149,7 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     Ok(())
 }
 
-/// Hands `visit` the archived jobs with these ids, in ascending order, each once.
+/// Calls `visit` once for each archived job in `ids`, in ascending order.
 pub(crate) async fn visit_archive(
     services: &Arc<Services>,
     ids: RangeInclusive<u32>,

@@ -1,9 +1,9 @@
-//! Converts a job in the cluster metadata into its facts, which receipts and the archive hold. Pure.
+//! Converts a job in the cluster metadata into the job details that receipts and the archive contain. Pure.
 
 use ottla_admin::jobs::{JobAction, JobDetails, JobEnd, JobWork, to_hex};
 use ottla_metadata::{ClusterImage, JobKind, JobReport, JobState, awaited_by};
 
-/// All that is known of a job, its salt and hashes included.
+/// Returns all details of a job, including its salt and hashes.
 pub(crate) fn facts_of(image: &ClusterImage, state: &JobState) -> JobDetails {
     let job = &state.order;
     let (awaited, awaits_tier) = awaited_by(state, image);

@@ -1,16 +1,16 @@
-//! About how much memory a list of the whole cluster takes while an HTTP service builds it.
+//! Estimates the memory that a cluster-wide list uses while an HTTP service builds it.
 //!
-//! Each entry exists several times meanwhile: in the broker's response, on the wire, decoded, and as a row.
+//! During that time each entry exists in several copies: in the broker's response, on the wire, decoded, and as a row.
 
 use crate::context::Services;
 use ottla_metadata::memory_of_acls;
 
 const TOPIC_BYTES: usize = 1536;
 const PARTITION_BYTES: usize = 512;
-/// A coordinator measures its groups in batches.
+/// The upper bound for one page of groups, because a coordinator measures its groups in batches.
 const GROUP_PAGE_BYTES_MAX: usize = 32 << 20;
 
-/// A list whose cost follows from the size of the cluster, not from the request.
+/// A list whose cost depends on the size of the cluster, not on the request.
 #[derive(Clone, Copy, Debug)]
 pub enum ClusterList {
     /// Topics with their partitions.
@@ -22,7 +22,7 @@ pub enum ClusterList {
 }
 
 impl ClusterList {
-    /// The estimate for this cluster, as this broker knows it.
+    /// Estimates the list's memory use from this broker's view of the cluster.
     pub fn bytes(self, services: &Services) -> usize {
         let image = services.metadata.image();
         let groups = services.env.memory().groups.used();

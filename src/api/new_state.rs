@@ -1,8 +1,8 @@
-//! Admission of state that outlasts a request: producer IDs, transactional IDs, groups, members, offsets, ACLs and
-//! the settings of groups.
+//! Admission control for state that outlives a request: producer IDs, transactional IDs, groups, members, offsets, ACLs
+//! and group settings.
 //!
-//! Invariants: only what does not exist yet is rejected. While half of a limit is free, nothing is looked up. If a
-//! coordinator cannot say what exists, the request goes on and gets the coordinator's own error.
+//! Invariants: only state that does not exist yet is rejected. While half of a limit is free, no lookup is made. If a
+//! coordinator cannot report what exists, the request proceeds and gets the coordinator's own error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +72,7 @@ pub(crate) async fn admit_transactional_id(ctx: &Context, id: &str) -> Result<()
     admit(ctx, state, PRODUCERS, TRANSACTIONAL_ID_BYTES + id.len())
 }
 
-/// Rejects a new member, or an unusual amount of `offered_bytes` of any, if there is no memory for it or its group.
+/// Rejects a new member, or any member with unusually large `offered_bytes`, if there is no memory for it or its group.
 pub(crate) async fn admit_member(
     ctx: &Context,
     group: &str,
@@ -99,7 +99,7 @@ pub(crate) async fn admit_group(ctx: &Context, group: &str) -> Result<(), ApiErr
     }
 }
 
-/// Takes the partitions for which `group` has no offset out of a commit if there is no memory for them.
+/// Removes the partitions for which `group` has no offset yet from a commit, if there is no memory for them.
 pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: CheckedOffsets) -> CheckedOffsets {
     if let Err(rejected) = check_group(ctx, group) {
         offsets.reject(rejected.code, |_, _| true);
@@ -135,7 +135,8 @@ pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: Check
     offsets
 }
 
-/// The last resort against offsets that were admitted small, and then filled with metadata.
+/// Rejects offsets whose metadata has grown. This is the last defense against offsets that were admitted while small
+/// and then filled with metadata.
 fn reject_grown_metadata(stored: &[FetchedTopic], offsets: &mut CheckedOffsets) {
     let sizes =
         stored.iter().flat_map(|topic| topic.partitions.iter().map(|it| ((&topic.topic, it.index), it.metadata.len())));
@@ -149,7 +150,7 @@ fn reject_grown_metadata(stored: &[FetchedTopic], offsets: &mut CheckedOffsets) 
     offsets.reject(ErrorCode::OffsetMetadataTooLarge, |topic, index| grown.contains(&(topic.clone(), index)));
 }
 
-/// Rejects a request if there is no memory for those of its ACLs that do not exist.
+/// Rejects a request if there is no memory for the new ACLs in it.
 pub(crate) fn admit_acls(ctx: &Context, acls: &[Acl]) -> Result<(), ApiError> {
     let image = ctx.services.metadata.image();
     admit_to_image(ctx, &image, acls.iter().map(|acl| memory_of_new_acl(&image.acls, acl)).sum(), 0)
@@ -191,7 +192,7 @@ fn admit(ctx: &Context, state: &StateLimit, kind: &str, more: usize) -> Result<(
     }
 }
 
-/// Also logs the reason, because several responses have no field for it.
+/// Builds the error for rejected state. Also logs the reason, because several responses have no field for it.
 fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiError {
     let used = byte_size(used as u64);
     let limit = byte_size(limit as u64);

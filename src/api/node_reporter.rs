@@ -1,7 +1,8 @@
-//! The state of this node, as its inquiry sees it. Health is watched above this crate, so the server hands it in.
+//! The callback through which admin requests obtain this node's status. Health monitoring runs in a layer above this
+//! crate, so the server injects it.
 
 use ottla_admin::nodes::{NodeReport, NodeStatusRequest};
 use ottla_base::env::BoxFuture;
 
-/// Makes the answer, whatever the client may see; `None` once the node has stopped.
+/// Builds the full report, regardless of the client's permissions. Returns `None` once the node has stopped.
 pub type NodeReporter = Box<dyn Fn(NodeStatusRequest) -> Option<BoxFuture<'static, NodeReport>> + Send + Sync>;

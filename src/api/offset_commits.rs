@@ -1,7 +1,7 @@
-//! Committed offsets of a request, compared with the topics that exist: for OffsetCommit and TxnOffsetCommit.
+//! Validates the offsets in an OffsetCommit or TxnOffsetCommit request against the existing topics.
 //!
-//! Invariants: a partition that does not exist keeps no other from being committed. There is one code for each
-//! partition of the request, in its order.
+//! Invariants: a partition that does not exist does not prevent others from being committed. There is one error code
+//! for each partition of the request, in request order.
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
@@ -11,19 +11,19 @@ use ottla_metadata::ClusterImage;
 /// The offsets that a request has for one topic.
 pub struct RequestedOffsets<'a> {
     pub name: &'a str,
-    /// Names the topic instead, from the version on that does.
+    /// The topic ID, which replaces the name in the versions that use IDs.
     pub id: Option<TopicId>,
     pub partitions: Vec<CommitPartition>,
 }
 
-/// The offsets of a request.
+/// The offsets of a request, split into accepted and rejected partitions.
 pub struct CheckedOffsets {
-    /// Those of partitions that exist.
+    /// The offsets of partitions that exist.
     pub known: Vec<CommitTopic>,
     pub refused: RefusedOffsets,
 }
 
-/// For each partition of a request, in its order, why there is no such partition; `None` if there is.
+/// The error code of each rejected partition of a request, in request order. `None` for an accepted partition.
 pub struct RefusedOffsets(Vec<Option<ErrorCode>>);
 
 impl CheckedOffsets {
@@ -46,7 +46,7 @@ impl CheckedOffsets {
         CheckedOffsets { known, refused: RefusedOffsets(refused) }
     }
 
-    /// Takes the chosen partitions out of the commit, and answers them with `code`.
+    /// Removes the chosen partitions from the commit, and sets their error code to `code`.
     pub(crate) fn reject(&mut self, code: ErrorCode, is_chosen: impl Fn(&TopicName, PartitionIndex) -> bool) {
         let mut places = self.refused.0.iter_mut().filter(|refused| refused.is_none());
         for CommitTopic { name, partitions, .. } in &mut self.known {
@@ -61,7 +61,7 @@ impl CheckedOffsets {
 }
 
 impl RefusedOffsets {
-    /// Puts the outcomes, which are those of the partitions that exist, back into the places of the request.
+    /// Returns an error code for each partition in request order. `outcome` covers only the accepted partitions.
     pub fn codes(self, outcome: Result<Vec<TopicOutcome>, ErrorCode>) -> impl Iterator<Item = ErrorCode> {
         let all_refused = outcome.as_ref().err().copied();
         let mut outcomes = outcome.unwrap_or_default().into_iter().flat_map(|topic| topic.partitions);
@@ -72,8 +72,8 @@ impl RefusedOffsets {
     }
 }
 
-/// How a request names its offsets, and how the response has a code for each: OffsetCommit and TxnOffsetCommit have the
-/// same messages under names of their own.
+/// Defines the functions that read the offsets of a request and build the response with an error code for each.
+/// OffsetCommit and TxnOffsetCommit have the same messages under different type names.
 macro_rules! offset_messages {
     ($asked:ty => $response:ident, $topic:ident, $partition:ident) => {
         fn requested(topics: &[$asked], is_by_id: bool) -> impl Iterator<Item = RequestedOffsets<'_>> {

@@ -1,12 +1,13 @@
-//! The operations that a client may be allowed, and the bit sets in which Metadata, DescribeTopicPartitions and
-//! DescribeCluster report them (KIP-430).
+//! A client's authorized operations, as the bit sets that Metadata, DescribeTopicPartitions and DescribeCluster report
+//! (KIP-430).
 //!
-//! Invariant: bit = 1 << operation code. Without an authorizer, a set holds everything that the resource supports.
+//! Invariant: bit = 1 << operation code. Without an authorizer, a set contains every operation that the resource
+//! supports.
 
 use crate::authorizer::{Access, Permissions};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// The value of the field when the caller did not ask.
+/// The value of the field if the client did not request authorized operations.
 pub const NOT_ASKED: i32 = i32::MIN;
 
 /// Every operation on a resource of this type.
@@ -22,7 +23,7 @@ const fn bits(operations: &[Operation]) -> i32 {
 }
 
 impl Permissions {
-    /// The operations that the client may do on a resource.
+    /// Returns the client's authorized operations on a resource.
     pub fn allowed_operations(&self, resource_type: ResourceType, name: &str) -> i32 {
         let Some(access) = &self.0 else { return every(resource_type) };
         let operations = resource_type.operations().iter();
@@ -30,12 +31,13 @@ impl Permissions {
         allowed.fold(0, |bits, operation| bits | (1 << operation.code()))
     }
 
-    /// The operations that the client may do on a group, if it asked.
+    /// Returns the client's authorized operations on a group, if it requested them.
     pub fn group_operations(&self, requested: bool, group: &str) -> i32 {
         if requested { self.allowed_operations(ResourceType::Group, group) } else { NOT_ASKED }
     }
 
-    /// The operations that the client may do on the cluster, if it asked; none if it may not describe the cluster.
+    /// Returns the client's authorized operations on the cluster, if it requested them. The set is empty if the client
+    /// may not describe the cluster.
     pub fn cluster_operations(&self, requested: bool) -> i32 {
         let may_ask = || {
             let describe = |access: &Access| access.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);

@@ -1,6 +1,6 @@
-//! The second half of a Produce: the wait for its batches, and the response.
+//! The second half of a Produce request: waiting for its batches to be acknowledged, and building the response.
 //!
-//! Invariant: topics and partitions are answered in the order of the request.
+//! Invariant: the response lists topics and partitions in request order.
 
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::{
@@ -16,19 +16,20 @@ use ottla_base::ids::{PartitionIndex, TopicId};
 use ottla_broker::deadlines::millis;
 use ottla_partitions::{AppendRefused, Produced};
 
-/// One partition's part of the request: an appended batch that waits to be acknowledged, or why there is none.
+/// The result for one partition: an appended batch that awaits acknowledgement, or the reason why it was rejected.
 pub(super) type Appending = Result<Produced, AppendRefused>;
 
-/// One topic's part of the request.
+/// The results for one topic of the request.
 pub(super) struct TopicAppends {
-    /// Without partitions so far.
+    /// The topic's response, still without partitions.
     pub response: TopicProduceResponse,
     /// `None` if there is no such topic.
     pub id: Option<TopicId>,
     pub partitions: Vec<(PartitionIndex, Appending)>,
 }
 
-/// Hides a sequence error if another leader may have the missing batches, because producers give up at such an error.
+/// Replaces a sequence error with `NotLeaderOrFollower` if another leader may have the missing batches, because
+/// producers treat a sequence error as fatal.
 pub(super) fn defer_to_new_leader(services: &Services, refused: &mut AppendRefused) {
     let session = millis(services.config.load().broker().broker_session_timeout_ms);
     if refused.code == ErrorCode::OutOfOrderSequenceNumber && services.metadata.may_be_replaced(session) {
@@ -36,7 +37,7 @@ pub(super) fn defer_to_new_leader(services: &Services, refused: &mut AppendRefus
     }
 }
 
-/// Waits until every appended batch may be answered.
+/// Waits until every appended batch can be acknowledged.
 pub(super) async fn wait_for_acks(topics: &mut [TopicAppends]) {
     for topic in topics {
         for (_, appending) in &mut topic.partitions {
@@ -47,7 +48,7 @@ pub(super) async fn wait_for_acks(topics: &mut [TopicAppends]) {
     }
 }
 
-/// The response as of now: batches that are not acknowledged have timed out.
+/// Builds the response from the current state. Batches that are not acknowledged yet are reported as timed out.
 pub(super) fn respond(services: &Services, listener: &str, mut topics: Vec<TopicAppends>) -> ProduceResponse {
     let mut response = ProduceResponse::default();
     response.responses = topics.iter_mut().map(take_response).collect();
@@ -62,7 +63,7 @@ fn take_response(topic: &mut TopicAppends) -> TopicProduceResponse {
     std::mem::take(&mut topic.response).with_partition_responses(partitions.collect())
 }
 
-/// Adds the leaders of partitions that are led elsewhere, and their nodes.
+/// Adds the current leaders, and their endpoints, for partitions that this broker does not lead.
 fn redirect(services: &Services, listener: &str, topics: &[TopicAppends], response: &mut ProduceResponse) {
     let image = services.metadata.image();
     let mut redirects = Redirects::new(&image, listener);

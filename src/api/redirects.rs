@@ -1,8 +1,8 @@
-//! The current leaders of partitions that this broker does not lead, for the answers to Produce and Fetch, so that
-//! clients need no request for metadata (KIP-951).
+//! The current leaders of partitions that this broker does not lead. Produce and Fetch responses include them so that
+//! clients need no Metadata request (KIP-951).
 //!
-//! Invariants: pure. Only leaders are named that are alive and have an address on the caller's listener; each of their
-//! nodes is listed once, in the order of ids.
+//! Invariants: pure. A leader is reported only if it is alive and has an address on the caller's listener. Each
+//! leader's node is listed once, in ID order.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use ottla_broker::endpoints;
 use ottla_metadata::ClusterImage;
 
-/// The leaders that one answer names.
+/// The leaders that one response refers to.
 pub struct Redirects<'a> {
     image: &'a ClusterImage,
     listener: &'a str,
@@ -27,7 +27,7 @@ pub struct Node {
 }
 
 impl<'a> Redirects<'a> {
-    /// No leaders yet, for a client of `listener`.
+    /// Creates an empty set of leaders for a client of `listener`.
     pub fn new(image: &'a ClusterImage, listener: &'a str) -> Redirects<'a> {
         Redirects { image, listener, leaders: BTreeSet::new() }
     }
@@ -40,7 +40,7 @@ impl<'a> Redirects<'a> {
         Some((leader, partition.leader_epoch))
     }
 
-    /// The nodes of all leaders that were named.
+    /// Returns the endpoints of all leaders that have been looked up.
     pub fn nodes(&self) -> Vec<Node> {
         let node = |id: &BrokerId| {
             let broker = self.image.brokers.by_id(*id)?;

@@ -1,15 +1,16 @@
-//! The reply of a handler: an answer now, an answer later, or none.
+//! The reply of a handler: an immediate response, a deferred response, or none.
 
 use ottla_base::env::BoxFuture;
 
-/// What a handler returns. What must keep the order of the connection was done before it returned.
+/// The result of a handler. All work that must follow the connection's request order is complete before the handler
+/// returns.
 pub enum Reply<R> {
-    /// The answer.
+    /// An immediate response.
     Now(R),
-    /// The answer, later: requests behind this one are handled meanwhile, but answered after it.
+    /// A deferred response. Later requests are handled in the meantime, but their responses are sent after this one.
     Later(BoxFuture<'static, R>),
-    /// No answer is expected (Produce with acks=0).
+    /// No response is expected (Produce with acks=0).
     Silent,
-    /// Closes the connection, to signal an error to a client that expects no answer.
+    /// Closes the connection, to signal an error to a client that expects no response.
     Close,
 }

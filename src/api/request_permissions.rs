@@ -1,4 +1,4 @@
-//! The rights of one request: its principal, and the requirements in the row of its API.
+//! The permissions of one request, derived from its principal and the requirements in its API's row.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use ottla_base::ids::TopicId;
 use ottla_broker::authorizer::Requester;
 
 impl Context {
-    /// What this request is allowed; `None` without an authorizer and a fault: everything.
+    /// Returns the authorization checks for this request. Returns `None`, which allows everything, if there is neither
+    /// an authorizer nor an injected fault.
     pub fn access(&self) -> Option<Access> {
         if self.services.authorizer.get().is_none() && self.fault.is_none() {
             return None;
@@ -33,28 +34,29 @@ impl Context {
             to_controller: self.connection.controller,
             is_audited: true,
             fault: self.fault.clone(),
-            // The list of tokens is only ever filtered.
+            // The list of delegation tokens is only ever filtered, so its denials are not recorded.
             keeps_refusals: !self.connection.forwarded && self.request.api_key != DescribeDelegationTokenRequest::KEY,
         })
     }
 
-    /// The error of a fault, if it is one of `codes`: those that an answer has at its top, and not in its topics.
+    /// Returns the error of an injected fault if it is one of `codes`, which are the errors that the response reports
+    /// at the top level rather than per topic.
     pub(crate) fn fault_among(&self, codes: &[ErrorCode]) -> Option<ErrorCode> {
         self.fault.as_ref()?.check_for(None, |code| codes.contains(&code)).err()
     }
 
-    /// As [`Context::access`], for handlers that ask about many resources.
+    /// Like [`Context::access`], for handlers that check many resources.
     pub fn rights(&self) -> Permissions {
         Permissions(self.access())
     }
 
-    /// True if the client may do `operation` with a resource. It chooses what an answer shows, so a denial is neither
-    /// logged nor kept as a refusal.
+    /// True if the client may perform `operation` on a resource. This check only determines what a response shows, so a
+    /// denial is neither logged nor recorded as a refusal.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.access().is_none_or(|access| access.may(operation, resource_type, name))
     }
 
-    /// Rejects a request that lacks a permission. The denial is logged, and kept as a refusal.
+    /// Rejects a request that lacks a permission. The denial is logged and recorded as a refusal.
     pub(crate) fn require(&self, needed: Operation, resource_type: ResourceType, name: &str) -> Result<(), ApiError> {
         if self.access().is_none_or(|access| access.allows(needed.on(resource_type), name)) {
             return Ok(());
@@ -63,8 +65,9 @@ impl Context {
         Err(ApiError::new(denied(resource_type), format!("{needed:?} permission on the {noun} is required")))
     }
 
-    /// Says of each fetched partition whether the client may read it. Partitions of one topic that follow each other
-    /// are asked about once. A follower needs the right to act as a broker; without it the error is the same.
+    /// Returns a function that checks whether the client may read a fetched partition. Consecutive partitions of the
+    /// same topic are checked once. A follower needs the permission to act as a broker; without it, it gets the same
+    /// error as a consumer.
     pub fn fetch_rights(&self, is_follower: bool) -> impl FnMut(&str, TopicId) -> Result<(), ErrorCode> + use<> {
         let access = self.access();
         let mut last: Option<(String, TopicId, Result<(), ErrorCode>)> = None;

@@ -1,5 +1,5 @@
-//! The SASL state of one connection, and which frames it admits (KIP-368). `authentication` moves it from state to
-//! state.
+//! The SASL state of one connection, and which frames it admits (KIP-368). `authentication` performs the state
+//! transitions.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(super) const SASL_HANDSHAKE: i16 = 17;
 /// The shortest time between two re-authentications on one connection (`Selector`).
 const LOGIN_PAUSE: Duration = Duration::from_secs(1);
 
-/// The login of one connection.
+/// The SASL authentication state of one connection.
 pub struct SaslSession(Mutex<SaslState>);
 
 impl Default for SaslSession {
@@ -26,27 +26,27 @@ impl Default for SaslSession {
 }
 
 pub(super) enum SaslState {
-    /// The client has sent nothing, or ApiVersions.
+    /// The client has sent nothing yet, or only ApiVersions.
     Greeting {
         knows_versions: bool,
     },
     Exchange(Box<LoginExchange>),
     Session(SaslLogin),
-    /// The client was refused.
+    /// The client was rejected.
     Ended,
 }
 
-/// A login that is under way.
+/// An authentication that is in progress.
 pub(super) struct LoginExchange {
     pub exchange: MechanismExchange,
     pub mechanism: &'static str,
     /// `connections.max.reauth.ms`.
     pub session_max: Option<Duration>,
-    /// Tokens come in SaslAuthenticate requests; else they come bare.
+    /// True if tokens arrive in SaslAuthenticate requests, false if they arrive as raw frames.
     pub in_requests: bool,
-    /// The login that this one renews.
+    /// The previous authentication, if this is a re-authentication.
     pub renews: Option<SaslLogin>,
-    /// The user that the client has named, if there is such a user.
+    /// The user name that the client sent, if that user exists.
     pub user: Option<String>,
 }
 
@@ -56,7 +56,7 @@ pub(super) enum MechanismExchange {
     Kerberos(KerberosExchange),
 }
 
-/// A successful login.
+/// A successful authentication.
 #[derive(Clone)]
 pub(super) struct SaslLogin {
     pub principal: Principal,
@@ -69,21 +69,21 @@ pub(super) struct SaslLogin {
 /// How a frame is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// It is a request like any other.
+    /// The frame is an ordinary request.
     Serve,
-    /// It is part of a login.
+    /// The frame is part of SASL authentication.
     LogIn,
-    /// The login has expired: the connection closes.
+    /// The session has expired, so the connection closes.
     Expired,
 }
 
 impl SaslSession {
-    /// True once the client has logged in.
+    /// True once the client has authenticated.
     pub fn is_open(&self) -> bool {
         matches!(&*self.0.lock(), SaslState::Session(_))
     }
 
-    /// The mechanism of the login in force.
+    /// The mechanism of the current session.
     pub(super) fn mechanism(&self) -> Option<&'static str> {
         match &*self.0.lock() {
             SaslState::Session(login) => Some(login.mechanism),
@@ -108,7 +108,7 @@ impl SaslSession {
         *self.0.lock() = state;
     }
 
-    /// Takes the state out; without another one the connection is refused from now on.
+    /// Takes the state out. Unless a new state is stored, the connection is rejected from now on.
     pub(super) fn take(&self) -> SaslState {
         std::mem::replace(&mut self.0.lock(), SaslState::Ended)
     }

@@ -1,4 +1,5 @@
-//! The schema registry, as Produce sees it. The registry is a client of the broker, so the server hands it in.
+//! The callback through which Produce validates records against the schema registry. The registry is a client of the
+//! broker, so the server injects it.
 
 use bytes::Bytes;
 
@@ -6,7 +7,7 @@ use ottla_base::env::BoxFuture;
 use ottla_config::SubjectStrategy;
 use ottla_records::ProduceRefused;
 
-/// Checks a batch of a topic whose format is sound, by the strategies for keys and for values.
+/// Validates a topic's well-formed batch, using the subject strategies for keys and for values.
 pub type SchemaCheck = Box<
     dyn Fn(String, [Option<SubjectStrategy>; 2], Bytes) -> BoxFuture<'static, Result<(), ProduceRefused>> + Send + Sync,
 >;

@@ -22,11 +22,11 @@ use ottla_metadata::{ClusterImage, deleted_names};
 use ottla_partitions::{AppendRefused, Partition, is_untouched, leader_knows_producer};
 use ottla_records::BatchHeader;
 
-/// A gap is forgotten after this many Produce requests. Idempotent producers have at most five in flight.
+/// A gap is discarded after this many Produce requests. Idempotent producers have at most five in flight.
 const REQUESTS_KEPT: u8 = 16;
 /// Further gaps are not tracked, and are treated as Kafka treats them.
 const GAPS_MAX: usize = 1000;
-/// More records than the four batches hold that a batch can overtake.
+/// An upper bound on the number of records in the four in-flight batches that a batch can overtake.
 const IN_FLIGHT_RECORDS_MAX: i32 = 1 << 22;
 
 #[derive(Default)]
@@ -69,7 +69,8 @@ impl SequenceGaps {
         gaps.remove(&start_of(topic, sent)?)
     }
 
-    /// Blames a sequence error on the gap `before` the batch, and records the gap that a temporary error leaves.
+    /// Replaces a sequence error with the error of the gap `before` the batch, and records the gap that a temporary
+    /// error leaves.
     pub(crate) fn note(
         &self,
         topic: &TopicProduceData,

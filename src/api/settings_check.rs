@@ -4,8 +4,9 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::Config;
 use ottla_metadata::{ResourceKind, SettingMap};
 
-/// Checks all settings of one resource together; the error is Kafka's (`ControllerConfigurationValidator`). The
-/// settings of a broker were checked by that broker, which alone knows what is in force.
+/// Validates all settings of one resource together, and returns the same errors as Kafka
+/// (`ControllerConfigurationValidator`). A broker's settings have already been validated by that broker, because only
+/// it knows the effective values.
 pub fn check_settings(config: &Config, kind: ResourceKind, name: &str, settings: &SettingMap) -> Result<(), ApiError> {
     let invalid_config = |why: String| ApiError::new(ErrorCode::InvalidConfig, why);
     let invalid = |why: &str| Err(ApiError::new(ErrorCode::InvalidRequest, why));

@@ -1,7 +1,7 @@
-//! Counters of requests, their times and their errors, by API.
+//! Per-API counters of requests, latencies and errors.
 //!
-//! Invariants: counters only grow; they are read without stopping the writers, so one reading may be a request apart.
-//! Counting takes no lock, and allocates only at the first error of an API.
+//! Invariants: counters only increase. They are read without blocking writers, so the values in one reading may be off
+//! by a request. Counting takes no lock, and allocates only on an API's first error.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,7 +31,8 @@ struct Counters {
 pub struct ApiReading {
     /// Requests that reached their handler.
     pub requests: u64,
-    /// Times from the last byte of a request to its encoded response; requests that expect none are not in here.
+    /// The time from the last byte of a request to its encoded response. Requests that expect no response are not
+    /// included.
     pub answers: HistogramReading,
 }
 
@@ -42,21 +43,21 @@ impl Default for ApiStats {
 }
 
 impl ApiStats {
-    /// Notes that a request is handed to its handler.
+    /// Records that a request was passed to its handler.
     pub fn requested(&self, api_key: i16) {
         if let Some(counters) = self.counters(api_key) {
             counters.requests.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Notes that a response was encoded, `taken` after its request had arrived.
+    /// Records that a response was encoded, `taken` after its request arrived.
     pub fn answered(&self, api_key: i16, taken: Duration) {
         if let Some(counters) = self.counters(api_key) {
             counters.answers.note(taken);
         }
     }
 
-    /// Notes an error in a response, or in one of its parts. `NONE` is none.
+    /// Records an error in a response or in one of its parts. `NONE` is ignored.
     pub fn failed(&self, api_key: i16, code: ErrorCode) {
         if code.is_error()
             && let (Some(counters), Ok(place)) = (self.counters(api_key), ErrorCode::ALL.binary_search(&code))
@@ -66,7 +67,7 @@ impl ApiStats {
         }
     }
 
-    /// The errors that an API has answered, and how often.
+    /// Returns the error codes that an API has returned, with their counts.
     pub fn errors(&self, api_key: i16) -> impl Iterator<Item = (ErrorCode, u64)> {
         let counts = self.counters(api_key).and_then(|counters| counters.errors.get()).into_iter().flatten();
         let counts = counts.map(|count| count.load(Ordering::Relaxed));

@@ -18,7 +18,7 @@ pub use ottla_coordinator::message::NullableStruct;
 use ottla_coordinator::message::{decode_message, encode_message, structure};
 
 structure! {
-    /// How far a member has restored a task.
+    /// The offset up to which a member has restored a task.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct TaskOffsetValue {
         pub subtopology: Arc<str>;
@@ -52,7 +52,7 @@ structure! {
 }
 
 structure! {
-    /// What keeps an application from running.
+    /// A status that explains why an application cannot run.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StatusValue {
         pub code: i8;
@@ -80,7 +80,7 @@ structure! {
 }
 
 structure! {
-    /// The answer to StreamsGroupHeartbeat.
+    /// The StreamsGroupHeartbeat response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StreamsGroupHeartbeatResponse {
         pub throttle_time_ms: i32;
@@ -113,7 +113,7 @@ structure! {
 }
 
 structure! {
-    /// A part of a topology as tools see it.
+    /// A subtopology in a StreamsGroupDescribe response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct DescribedSubtopology {
         pub id: Arc<str>;
@@ -125,7 +125,7 @@ structure! {
 }
 
 structure! {
-    /// A topology as tools see it.
+    /// A topology in a StreamsGroupDescribe response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct DescribedTopology {
         pub epoch: i32;
@@ -134,7 +134,7 @@ structure! {
 }
 
 structure! {
-    /// Tasks by their roles.
+    /// Tasks grouped by role.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct DescribedTasks {
         pub active: Vec<SubtopologyTasks>;
@@ -144,7 +144,7 @@ structure! {
 }
 
 structure! {
-    /// A member as tools see it.
+    /// A member in a StreamsGroupDescribe response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct DescribedStreamsMember {
         pub member_id: Arc<str>;
@@ -166,13 +166,13 @@ structure! {
 }
 
 structure! {
-    /// A description that a plugin keeps; there is none.
+    /// A topology description stored by a plugin. Ottla never has one.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct TopologyDescription {}
 }
 
 structure! {
-    /// A group as tools see it.
+    /// A group in a StreamsGroupDescribe response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct DescribedStreamsGroup {
         pub error_code: i16;
@@ -191,7 +191,7 @@ structure! {
 }
 
 structure! {
-    /// The answer to StreamsGroupDescribe.
+    /// The StreamsGroupDescribe response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StreamsGroupDescribeResponse {
         pub throttle_time_ms: i32;
@@ -200,7 +200,7 @@ structure! {
 }
 
 structure! {
-    /// A step in the topology of an application.
+    /// A node in an application's topology.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct SentNode {
         pub name: Arc<str>;
@@ -213,7 +213,7 @@ structure! {
 }
 
 structure! {
-    /// The steps of a part of a topology.
+    /// The nodes of a subtopology.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct SentSubtopology {
         pub id: Arc<str>;
@@ -222,7 +222,7 @@ structure! {
 }
 
 structure! {
-    /// What fills a global store.
+    /// The source and processor nodes that populate a global store.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct SentGlobalStore {
         pub source: SentNode;
@@ -251,7 +251,7 @@ structure! {
 }
 
 structure! {
-    /// The answer to StreamsGroupTopologyDescriptionUpdate.
+    /// The StreamsGroupTopologyDescriptionUpdate response.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StreamsGroupTopologyDescriptionUpdateResponse {
         pub throttle_time_ms: i32;
@@ -261,7 +261,7 @@ structure! {
 }
 
 impl StreamsGroupTopologyDescriptionUpdateResponse {
-    /// An answer with an error.
+    /// Builds an error response.
     pub fn refused(code: ErrorCode, message: &str) -> StreamsGroupTopologyDescriptionUpdateResponse {
         StreamsGroupTopologyDescriptionUpdateResponse {
             throttle_time_ms: 0,
@@ -272,7 +272,7 @@ impl StreamsGroupTopologyDescriptionUpdateResponse {
 }
 
 impl StreamsGroupHeartbeatResponse {
-    /// An answer with an error.
+    /// Builds an error response.
     pub fn refused(code: ErrorCode, message: Option<Arc<str>>) -> StreamsGroupHeartbeatResponse {
         StreamsGroupHeartbeatResponse {
             throttle_time_ms: 0,
@@ -296,7 +296,7 @@ impl StreamsGroupHeartbeatResponse {
 }
 
 impl DescribedStreamsGroup {
-    /// A group that is not described.
+    /// Builds a group entry that has an error code and no description.
     pub fn refused(group_id: Arc<str>, error_code: i16, error_message: Option<Arc<str>>) -> DescribedStreamsGroup {
         DescribedStreamsGroup {
             error_code,
@@ -323,7 +323,7 @@ impl DescribedStreamsGroup {
         })
     }
 
-    /// Says that the client may not see the topics of the group, instead of showing them.
+    /// Replaces the description with an error stating that the client may not describe the group's topics.
     pub fn hide(&mut self) {
         const HIDDEN: &str = "The described group uses topics that the client is not authorized to describe.";
         let code = ErrorCode::TopicAuthorizationFailed.code();

@@ -1,18 +1,19 @@
-//! Creates the internal topics of a streams group: those between its parts, and the changelogs of its state.
+//! Creates the internal topics of a streams group: the repartition topics between its subtopologies, and its state
+//! changelogs.
 //!
-//! Invariant: one creation of a topic runs at a time, however many members miss it.
+//! Invariant: only one creation of a topic runs at a time, no matter how many members find it missing.
 
 use crate::context::Context;
 use ottla_config::queues::DELAY_TARGET;
 use ottla_coordinator::group::streams_records::InternalTopicValue;
 use ottla_metadata::{MutationQuota, NewTopic};
 
-/// How many failures an answer names.
+/// The maximum number of failures that a response lists.
 const NAMED_MAX: usize = 3;
 
 impl Context {
-    /// Creates the topics that the client may create, and returns what is to be added to the reason why the application
-    /// does not run yet.
+    /// Creates the missing topics if the client may create them. Returns the text to append to the status that explains
+    /// why the application is not running yet.
     pub async fn create_streams_topics(&self, missing: &[InternalTopicValue]) -> String {
         let permissions = self.rights();
         let denied: Vec<&str> =

@@ -1,12 +1,12 @@
-//! Every API that this broker serves: one row each, in the order of the keys.
+//! Every API that this broker serves, one row each, ordered by key.
 //!
-//! Dispatch, the answer to ApiVersions and `docs/reference/apis.md` all read this table; nothing else registers an API.
+//! Dispatch, the ApiVersions response and `docs/reference/apis.md` all read this table; nothing else registers an API.
 //! A row `api!(key, name, versions, route, handler(Request))` decodes with the protocol crate, awaits
-//! `handlers::<handler>::handle(&Context, Request)` and encodes what that returns: a message of the crate, or a
+//! `handlers::<handler>::handle(&Context, Request)` and encodes the result: a message of the crate, or a
 //! [`ottla_wire::reply::Body`] that the handler encoded itself.
 //!
-//! Invariants: keys ascend; every version in a row has a shape in `wire::schema` and is known to the protocol crate, or
-//! has a row in `wire::bridge`; the advertised range covers the served one.
+//! Invariants: keys are in ascending order. Every version in a row has a shape in `wire::schema` and is known to the
+//! protocol crate, or has a row in `wire::bridge`. The advertised version range covers the served range.
 
 use std::fmt::Write as _;
 use std::ops::RangeInclusive;
@@ -37,59 +37,60 @@ use ottla_wire::schema::{self, Direction};
 
 pub struct Api {
     pub key: i16,
-    /// Kafka's name.
+    /// The API's name in Kafka.
     pub name: &'static str,
     /// The versions that are always served.
     pub versions: RangeInclusive<i16>,
-    /// The lowest version that ApiVersions names; lower than what is served where old clients insist on it.
+    /// The lowest version that ApiVersions advertises. It is lower than the lowest served version where old clients
+    /// require that.
     pub advertised_min: i16,
-    /// True if ApiVersions names the highest version only with `unstable.api.versions.enable`.
+    /// True if ApiVersions advertises the highest version only with `unstable.api.versions.enable`.
     pub is_last_unstable: bool,
-    /// True if ApiVersions names it only while a client-metrics subscription exists.
+    /// True if ApiVersions advertises the API only while a client metrics subscription exists.
     pub needs_subscription: bool,
     pub route: Route,
     /// Which listeners serve it.
     pub scope: Scope,
-    /// What an authorizer is asked for, as Kafka's broker does; one requirement for a type of resource.
+    /// The required permissions, which are the same as in Kafka's broker. There is one requirement per resource type.
     pub requirements: &'static [Requirement],
-    /// What is known to be missing, for the generated document.
+    /// Known limitations, for the generated documentation.
     pub gaps: &'static str,
     pub(super) run: HandlerFn,
-    /// Decodes a body and asks the authorizer about it, and does nothing else.
+    /// Decodes a body and runs its authorization checks, without handling the request.
     pub(super) authorizes: fn(&Access, Bytes),
     decodes: DecodeFn,
 }
 
-/// Decode, handle, encode.
+/// Decodes a request, runs its handler, and encodes the response.
 type HandlerFn = fn(Context, Bytes) -> BoxFuture<'static, DispatchOutcome>;
 
-/// Decode; returns the number of bytes behind the request.
+/// Decodes a request, and returns the number of trailing bytes.
 type DecodeFn = fn(i16, Bytes) -> Result<usize, String>;
 
-/// Which process decides.
+/// Which node handles a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Route {
-    /// The broker that was asked.
+    /// The broker that received the request.
     Here,
-    /// The controller, on behalf of the broker that was asked.
+    /// The controller, on behalf of the broker that received the request.
     Controller,
-    /// The broker that was asked for its own part; the controller for the rest.
+    /// The broker that received the request handles its own part, and the controller handles the rest.
     Split,
 }
 
 /// On which listeners an API is served (`listeners` in Kafka's message definitions).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
-    /// Those of brokers.
+    /// Broker listeners.
     Brokers,
-    /// Those of controllers.
+    /// Controller listeners.
     Controllers,
-    /// All of them.
+    /// All listeners.
     Both,
 }
 
 impl Scope {
-    /// Whether a listener of controllers, or else one of brokers, serves it.
+    /// Whether this scope includes controller listeners (if `controller` is true) or broker listeners (otherwise).
     pub fn covers(self, controller: bool) -> bool {
         match self {
             Scope::Brokers => !controller,
@@ -105,8 +106,8 @@ impl Api {
         self
     }
 
-    /// Decodes a body that [`ottla_wire::guard`] let pass, as a request of `version`: the number of bytes behind it,
-    /// or the error. For tests; nothing is done about the request.
+    /// Decodes a body that [`ottla_wire::guard`] has accepted as a request of `version`, and returns the number of
+    /// trailing bytes. This is for tests; the request is not handled.
     pub fn decodes(&self, version: i16, body: Bytes) -> Result<usize, String> {
         (self.decodes)(version, body)
     }
@@ -131,7 +132,7 @@ impl Api {
         if old { schema::dropped(self.key).next() } else { None }.unwrap_or(*self.versions.start())
     }
 
-    /// The highest version that ApiVersions names.
+    /// The highest version that ApiVersions advertises.
     pub fn advertised_max(&self, unstable: bool) -> i16 {
         self.versions.end() - i16::from(self.is_last_unstable && !unstable)
     }
@@ -141,7 +142,7 @@ impl Api {
         self
     }
 
-    /// The same row for an API of another number, which the protocol crate lacks and whose bytes are the same.
+    /// Reuses this row for another API key, which the protocol crate lacks and which has the same wire format.
     const fn under(mut self, key: i16, name: &'static str) -> Api {
         self.key = key;
         self.name = name;
@@ -154,10 +155,10 @@ impl Api {
     }
 }
 
-/// The key of ApiVersions, which is answered in any version.
+/// The key of ApiVersions, which gets a response in any version.
 pub const API_VERSIONS: i16 = 18;
 
-/// The setting with which the versions of [`schema::dropped`] are served, too.
+/// The setting that also enables the versions in [`schema::dropped`].
 pub const OLD_VERSIONS: &str = "ottla.old.request.versions.enable";
 
 macro_rules! api {
@@ -374,7 +375,7 @@ pub static APIS: &[Api] = &[
         .requires(&[Read.on(Group), Describe.on(Topic)]),
     api!(69, "ConsumerGroupDescribe", 0..=1, Here, consumer_group_describe(ConsumerGroupDescribeRequest))
         .requires(&[Describe.on(Group), Describe.on(Topic)]),
-    // librdkafka logs a warning at every start if these are there and it is to push nothing.
+    // librdkafka logs a warning at every startup if these APIs are advertised but it has no metrics to push.
     api!(71, "GetTelemetrySubscriptions", 0..=0, Here, get_telemetry_subscriptions(GetTelemetrySubscriptionsRequest))
         .needs_subscription(),
     api!(72, "PushTelemetry", 0..=0, Here, push_telemetry(PushTelemetryRequest)).needs_subscription(),
@@ -458,24 +459,25 @@ pub(super) enum Admitted {
         request: RequestHead,
         body: Bytes,
     },
-    /// A question beyond Kafka's APIs. It has no row here: [`crate::admin`] is its table.
+    /// An admin request outside Kafka's APIs. It has no row here, because [`crate::admin`] has its own table.
     Question {
         request: RequestHead,
         body: Bytes,
     },
-    /// ApiVersions in an unknown version. It is answered all the same, so that the client can choose a lower one
-    /// (KIP-511).
+    /// An ApiVersions request with an unknown version. It still gets a response, so that the client can choose a lower
+    /// version (KIP-511).
     UnknownApiVersions {
         correlation_id: i32,
     },
 }
 
-/// Reads the header, finds the API's row and checks the body; pure. The error is a sentence for the log.
+/// Parses the header, finds the API's row and validates the body; pure. The error is a message for the log.
 pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String> {
     admit_old(frame, controller, || false)
 }
 
-/// As [`admit`]. A version that Kafka 4 has dropped is admitted if `old` says so, which is asked for no other.
+/// Like [`admit`], but also admits a version that Kafka 4 has dropped if `old` returns true. `old` is called only for
+/// such versions.
 pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> bool) -> Result<Admitted, String> {
     let (request, body) = header::parse(frame).map_err(|malformed| format!("request header: {malformed}"))?;
     let RequestHead { api_key, version, correlation_id, .. } = request;
@@ -498,8 +500,8 @@ pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> b
     Ok(Admitted::Call { api, request, body })
 }
 
-/// The rows that ApiVersions names on a listener of controllers, or else on one of brokers. `subscribed`: there is a
-/// client-metrics subscription.
+/// Returns the rows that ApiVersions advertises on a controller or broker listener. `subscribed` is true if a client
+/// metrics subscription exists.
 pub fn advertised(controller: bool, subscribed: bool) -> impl Iterator<Item = &'static Api> {
     APIS.iter().filter(move |api| api.scope.covers(controller) && (subscribed || !api.needs_subscription))
 }

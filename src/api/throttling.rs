@@ -1,8 +1,8 @@
-//! Throttling: a client above a quota is answered at once, is told how long to wait, and its connection is not read for
-//! that time (KIP-219). Of several waits the longest holds.
+//! Throttling: a client that exceeds a quota gets its response immediately, with a throttle time, and its connection is
+//! not read for that time (KIP-219). If several throttle times apply, the longest wins.
 //!
-//! The handlers of Produce, Fetch and changes of topics record the use of their quotas. Dispatch records the time that
-//! each request took.
+//! The handlers for Produce, Fetch and topic mutations record their quota usage. Dispatch records the time that each
+//! request took.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,20 +22,20 @@ use ottla_metadata::MutationQuota;
 /// The time until which a connection is not read.
 #[derive(Default)]
 pub struct ThrottledUntil {
-    /// False if the time has passed; saves a look at the clock.
+    /// False if the time has passed, which avoids reading the clock.
     set: AtomicBool,
     until: Mutex<Option<Instant>>,
 }
 
 impl ThrottledUntil {
-    /// Throttles until `until`; a later time that was set before stays.
+    /// Throttles until `until`, unless a later time is already set.
     pub fn extend(&self, until: Instant) {
         let mut current = self.until.lock();
         *current = (*current).max(Some(until));
         self.set.store(true, Ordering::Release);
     }
 
-    /// The time, unless it has passed.
+    /// Returns the time at which throttling ends, or `None` if it has passed.
     pub fn get(&self, now: impl FnOnce() -> Instant) -> Option<Instant> {
         if !self.set.load(Ordering::Acquire) {
             return None;
@@ -60,7 +60,7 @@ struct RequestTimeState {
 }
 
 impl RequestTime {
-    /// Counts from `since` on.
+    /// Starts measuring at `since`.
     pub fn since(env: &Env, since: Instant) -> Arc<RequestTime> {
         let state = RequestTimeState { total: Duration::ZERO, since: Some(since), charged: false };
         Arc::new(RequestTime { env: env.clone(), state: Mutex::new(state) })
@@ -77,7 +77,7 @@ impl RequestTime {
         }
     }
 
-    /// The time so far; `None` if it was taken before.
+    /// Returns the time measured so far, or `None` if it was already taken.
     fn take(&self) -> Option<Duration> {
         let mut state = self.state.lock();
         let current = state.since.map_or(Duration::ZERO, |since| self.env.now() - since);
@@ -85,7 +85,7 @@ impl RequestTime {
     }
 }
 
-/// Runs `work` and counts its time, if there is something to count it in.
+/// Runs `work` and adds its processing time to `spent`, if given.
 pub async fn timed<F: Future>(spent: Option<&RequestTime>, work: F) -> F::Output {
     match spent {
         None => work.await,
@@ -129,8 +129,8 @@ impl Context {
         self.throttle(Resource::Request, &measured, wait_ms)
     }
 
-    /// Records a Fetch response of `bytes` and its time; returns the throttle time in milliseconds. Unless that is 0,
-    /// the response must be empty, and an empty response costs nothing.
+    /// Records a Fetch response of `bytes` and its request time, and returns the throttle time in milliseconds. If that
+    /// is not 0, the response must be empty, and its bytes are not charged to the quota.
     pub fn throttle_fetch(&self, bytes: usize) -> i32 {
         let by_time = self.throttle_request();
         let Some(measured) = self.measured(Resource::Fetch) else { return by_time };
@@ -142,8 +142,8 @@ impl Context {
         by_time.max(self.throttle(Resource::Fetch, &measured, wait_ms))
     }
 
-    /// Records a response with `bytes` of records that cannot be taken back, and its time; returns the throttle time in
-    /// milliseconds.
+    /// Records a response with `bytes` of records that cannot be withheld, and its request time. Returns the throttle
+    /// time in milliseconds.
     pub fn charge_fetch(&self, bytes: usize) -> i32 {
         self.registered().inspect(|client| client.received(bytes));
         let by_time = self.throttle_request();
@@ -152,14 +152,14 @@ impl Context {
         by_time.max(self.throttle(Resource::Fetch, &measured, wait_ms))
     }
 
-    /// The most bytes of a Fetch response that a client's quota can ever allow.
+    /// The largest Fetch response that the client's quota can ever allow.
     pub fn fetch_bytes_max(&self) -> usize {
         let burst = self.measured(Resource::Fetch).and_then(|measured| self.services.quotas.burst(&measured));
         burst.map_or(NO_LIMIT, |bytes| bytes as usize)
     }
 
-    /// The quota for partitions that this request creates and deletes. From version `strict_since` on a change above
-    /// the quota is refused; before, it is made and the client is throttled.
+    /// Returns the quota for the partitions that this request creates and deletes. From version `strict_since` on, a
+    /// change that exceeds the quota is rejected. In earlier versions it is applied and the client is throttled.
     pub fn mutations(&self, strict_since: i16) -> Mutations {
         Mutations {
             quotas: Arc::clone(&self.services.quotas),
@@ -169,7 +169,8 @@ impl Context {
         }
     }
 
-    /// Delayed delivery works for all users, who would share one account. Their records were measured when produced.
+    /// Returns the client's quota account for `resource`. Delayed delivery is exempt, because it works for all users,
+    /// who would share one account. Their records were already counted when they were produced.
     fn measured(&self, resource: Resource) -> Option<Measured> {
         if self.principal.is_service() && &*self.principal.name == DELAY_SERVICE {
             return None;
@@ -197,7 +198,7 @@ pub struct Mutations {
 }
 
 impl Mutations {
-    /// The quota as the controller asks it.
+    /// Returns the quota in the form that the controller checks.
     pub fn quota(&self) -> MutationQuota {
         let Some(measured) = self.measured.clone() else { return MutationQuota::default() };
         let quotas = Arc::clone(&self.quotas);

@@ -1,7 +1,7 @@
-//! What this broker knows of the tier and of encryption, for the console, the metrics and the conditions of health.
+//! This broker's view of tiered storage and encryption, for the console, the metrics and the health conditions.
 //!
-//! Invariants: a partition counts only on its leader, so a sum over all brokers is the truth. A survey walks the hosted
-//! partitions, never their runs; with neither a tier nor a root key it walks nothing.
+//! Invariants: a partition is counted only on its leader, so the sum over all brokers is accurate. A survey iterates
+//! over the hosted partitions, never over their runs. With neither tiered storage nor a root key, it does nothing.
 
 use std::sync::Arc;
 
@@ -14,20 +14,20 @@ use ottla_metadata::tier::{PackState, RemoteKind, indexes_of};
 use ottla_metadata::{ClusterImage, ResourceKind};
 use ottla_partitions::Partition;
 
-/// The partitions that this broker leads of a topic that uses the tier or is encrypted.
+/// The partitions that this broker leads in a topic that is tiered or encrypted.
 #[derive(Default)]
 pub struct LedTierTopic {
     pub id: TopicId,
     pub name: String,
     pub facts: TopicTierStatus,
-    /// None unless the topic uses the tier.
+    /// Empty unless the topic uses tiered storage.
     pub partitions: Vec<PartitionTierStatus>,
     pub runs: u64,
-    /// The chunks of the logs that are not uploaded.
+    /// The number of log chunks that have not been uploaded.
     pub lag_chunks: u64,
 }
 
-/// Of one topic, or of all.
+/// Surveys the partitions that this broker leads, for one topic or for all topics.
 pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTopic> {
     let config = services.config.load();
     let image = services.metadata.image();
@@ -46,7 +46,8 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
     surveyed.filter(|topic| topic.facts.is_encrypted || topic.facts.mode != TierMode::Off).collect()
 }
 
-/// What the whole cluster has in the bucket; `None` without a tier. It walks the packs.
+/// Summarizes the whole cluster's data in the bucket by iterating over the packs. Returns `None` without tiered
+/// storage.
 pub fn survey_bucket(services: &Services) -> Option<BucketStatus> {
     let tier = services.partitions.replication().tier()?;
     let image = services.metadata.image();

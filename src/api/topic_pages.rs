@@ -1,7 +1,7 @@
-//! Pages of topics as DescribeTopicPartitions shows them (KIP-966).
+//! Builds the pages of DescribeTopicPartitions responses (KIP-966).
 //!
-//! Invariants: pure. Topics come in the order of their names. A page holds at most its limit of partitions, and its
-//! cursor is where the next page starts; without a cursor it was the last.
+//! Invariants: pure. Topics are sorted by name. A page holds at most its limit of partitions, and its cursor marks
+//! where the next page starts. A page without a cursor is the last one.
 
 use std::collections::BTreeSet;
 
@@ -17,23 +17,23 @@ use ottla_base::ids::internal_topics::is_internal;
 use ottla_broker::endpoints;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 
-/// Where a page starts: topics before this one are left out, and of it the partitions before this one.
+/// The topic and partition at which a page starts. Everything before them is omitted.
 #[derive(Clone, Copy)]
 pub struct PageStart<'a> {
     pub topic: &'a str,
     pub partition: usize,
 }
 
-/// What a page is made from.
+/// The inputs for building a page.
 pub struct Page<'a> {
     pub image: &'a ClusterImage,
     pub listener: &'a str,
-    /// The names are those of the image: one that is missing is not an error.
+    /// True if all topics were requested. The names then come from the image, and a missing topic is not an error.
     pub all: bool,
 }
 
 impl Page<'_> {
-    /// The topics called `names` from `start` on, with at most `limit` partitions in all (at least 1).
+    /// Builds the page of the topics in `names` from `start` on, with at most `limit` partitions in total (at least 1).
     pub fn response(
         &self,
         names: &BTreeSet<&str>,

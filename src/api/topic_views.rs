@@ -1,7 +1,7 @@
-//! Topics and partitions as Metadata shows them.
+//! Converts topics and partitions into their representation in Metadata responses.
 //!
-//! Invariants: pure. The answer depends on three things only: the image, the client's listener, and the
-//! version of its request.
+//! Invariants: pure. The response depends on only three things: the image, the client's listener, and the request
+//! version.
 
 use kafka_protocol::messages::BrokerId as WireBrokerId;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -13,7 +13,7 @@ use ottla_base::ids::{BrokerId, check_topic_name};
 use ottla_broker::endpoints;
 use ottla_metadata::{Broker, ClusterImage, PartitionRegistration, Topic};
 
-/// The image as a caller on one listener sees it through one version.
+/// A view of the image for one listener and one Metadata version.
 pub struct TopicView<'a> {
     pub image: &'a ClusterImage,
     pub listener: &'a str,
@@ -22,7 +22,7 @@ pub struct TopicView<'a> {
 }
 
 impl TopicView<'_> {
-    /// The topic called `name`, or why there is none: unknown or not a legal name.
+    /// Describes the topic called `name`, or returns an error entry if the topic is unknown or its name is invalid.
     pub fn named(&self, name: &str) -> MetadataResponseTopic {
         if let Some(topic) = self.image.topics.by_name(name) {
             return self.topic(topic);
@@ -37,7 +37,7 @@ impl TopicView<'_> {
             .with_is_internal(is_internal(name))
     }
 
-    /// A topic that exists.
+    /// Describes an existing topic.
     pub fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
         let reachable = endpoints::brokers(self.image, self.listener).into_iter().filter(|(broker, _)| !broker.fenced);
         let reachable: Vec<&Broker> = reachable.map(|(broker, _)| &**broker).collect();
@@ -77,8 +77,8 @@ impl TopicView<'_> {
     }
 }
 
-/// A partition whose leader and replicas are all among the `reachable` brokers, in online directories. It looks the
-/// same in every version, and needs no search of the image.
+/// The fast path for a partition whose leader and replicas are all on `reachable` brokers, in online directories. Such
+/// a partition looks the same in every version and needs no lookups in the image.
 fn healthy_partition(
     index: i32,
     partition: &PartitionRegistration,

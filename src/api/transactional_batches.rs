@@ -17,7 +17,7 @@ const KNOWS_ABORTABLE_SINCE: i16 = 11;
 /// From this version on the broker adds partitions to the transaction.
 const ADDS_PARTITIONS_SINCE: i16 = 12;
 
-/// Whether each transactional batch of a request may be appended. Others are left out.
+/// Returns whether each transactional batch of a request may be appended. Other batches are omitted.
 pub async fn verify_produced(
     ctx: &Context,
     request: &ProduceRequest,
@@ -47,7 +47,7 @@ pub async fn verify_produced(
         knows_abortable: version >= KNOWS_ABORTABLE_SINCE,
         retriable: ErrorCode::NotEnoughReplicas,
     };
-    // On the heap: else the future of every produce would have its size, and be copied with it.
+    // Boxed, because this future would otherwise enlarge the future of every produce request and be copied with it.
     let verified = Box::pin(ctx.services.transactions.verify(&client, &writes)).await;
     writes.iter().map(|(partition, _)| (partition.topic_id(), partition.index())).zip(verified).collect()
 }

@@ -1,6 +1,6 @@
-//! Small translations between our types and the protocol crate's.
+//! Small conversions between Ottla's types and the protocol crate's.
 //!
-//! Invariants: pure; an empty message becomes null, because clients then print the text they know for the code.
+//! Invariants: pure. An empty message becomes null, because clients then print their default text for the error code.
 
 use kafka_protocol::messages::BrokerId as WireBrokerId;
 use kafka_protocol::protocol::StrBytes;
@@ -10,12 +10,12 @@ use ottla_base::ids::BrokerId;
 pub use ottla_broker::translate::{text, topic_name};
 pub use ottla_security::acl::java_address as address;
 
-/// Broker ids as the protocol crate holds them, in the same order.
+/// Converts broker IDs to the protocol crate's type, preserving their order.
 pub fn broker_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {
     ids.iter().map(|id| WireBrokerId(id.0)).collect()
 }
 
-/// Broker ids of a request as ours, in the same order.
+/// Converts the broker IDs in a request to Ottla's type, preserving their order.
 pub fn our_broker_ids(ids: &[WireBrokerId]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId(id.0)).collect()
 }
@@ -27,7 +27,7 @@ pub fn sort_as_kafka<T>(listed: &mut [T], name: impl Fn(&T) -> &str) {
     listed.sort_by_cached_key(|one| i64::from(hash(name(one))).wrapping_mul(-7_046_029_254_386_353_131) as u64);
 }
 
-/// The sentence for an `ErrorMessage` field; null if there is none.
+/// Returns the text for an `ErrorMessage` field, or null if there is none.
 pub fn message(error: &ApiError) -> Option<StrBytes> {
     (!error.message.is_empty()).then(|| text(&error.message))
 }

@@ -1,6 +1,8 @@
-//! Records that a response names without holding them. They are read, or sent from their file, when their turn comes.
+//! Records that a response refers to without holding them in memory. They are read, or sent directly from their file,
+//! when that part of the response is written.
 //!
-//! Invariant: a response has announced their length, so they are sent byte for byte or the connection is closed.
+//! Invariant: the response has already announced their length, so they are sent byte for byte or the connection is
+//! closed.
 
 use std::fmt;
 use std::fs::File;
@@ -17,11 +19,11 @@ use crate::env::{BoxFuture, SenderThreads};
 pub struct DeferredRecords {
     pub bytes: usize,
     pub source: Arc<dyn RecordSource>,
-    /// A shortcut for as long as it is valid.
+    /// A faster way to send the batches, directly from their file, for as long as the range is valid.
     pub range: Option<Arc<dyn VerifiedRange>>,
 }
 
-/// Reads batches again.
+/// A source from which batches can be read again.
 pub trait RecordSource: Send + Sync {
     /// The batches, verified; `None` if they were deleted or changed, or cannot be read.
     fn load(&self, is_follower: bool) -> BoxFuture<'_, Option<Vec<Bytes>>>;
@@ -29,15 +31,15 @@ pub trait RecordSource: Send + Sync {
 
 /// A range of a data file whose bytes were verified.
 pub trait VerifiedRange: Send + Sync {
-    /// The threads of its data directory. Only they may call [`VerifiedRange::transfer`].
+    /// The sender threads of the range's data directory. Only they may call [`VerifiedRange::transfer`].
     fn threads(&self) -> &Arc<SenderThreads>;
 
-    /// Calls `transfer` with the file and the position of `part` in it. `None`, without a call, unless the verification
-    /// is still valid and all of `part` is in the page cache.
+    /// Calls `transfer` with the file and the position of `part` in it. Returns `None` without calling it unless the
+    /// verification is still valid and all of `part` is in the page cache.
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>>;
 
-    /// True if a response that still has it must not go on: reads of its data directory hang, or its file was deleted
-    /// by an erasure or for lack of space.
+    /// True if a response that still holds this range must be aborted: reads from its data directory hang, or its file
+    /// was deleted by an erasure or for lack of space.
     fn is_revoked(&self) -> bool;
 }
 

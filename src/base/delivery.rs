@@ -1,25 +1,25 @@
-//! How far the delivery of records to a share group has come, as it is stored and sent (KIP-932). Pure.
+//! The delivery state of records in a share group, as it is stored and sent (KIP-932). Pure.
 
 use crate::ids::Offset;
 
-/// The state of a record for one share group, by Kafka's names and numbers (`RecordState`). The later of two states
-/// after equally many deliveries has the higher number.
+/// The state of a record for one share group, with Kafka's names and numbers (`RecordState`). Of two states with the
+/// same delivery count, the later one has the higher number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DeliveryState {
     /// It may be delivered, again or for the first time.
     Available,
-    /// A consumer has it.
+    /// A consumer has acquired the record.
     Acquired,
     /// A consumer has accepted it.
     Acknowledged,
-    /// It is given up, and is still to be copied to the dead-letter queue.
+    /// Delivery was abandoned, and the record must still be copied to the dead-letter queue.
     Archiving,
-    /// It is given up.
+    /// Delivery was abandoned.
     Archived,
 }
 
 impl DeliveryState {
-    /// Every state, at the place of its number.
+    /// All states, indexed by their number.
     pub const ALL: [DeliveryState; 5] = [
         DeliveryState::Available,
         DeliveryState::Acquired,
@@ -33,24 +33,24 @@ impl DeliveryState {
         DeliveryState::ALL.get(usize::try_from(code).ok()?).copied()
     }
 
-    /// True if nothing happens to the record any more.
+    /// True if this is a terminal state.
     pub fn is_final(self) -> bool {
         matches!(self, DeliveryState::Acknowledged | DeliveryState::Archived)
     }
 }
 
-/// Records in a row with the same state, delivered equally often.
+/// Consecutive records with the same state and delivery count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeliveryBatch {
     pub first: Offset,
     pub last: Offset,
     pub state: DeliveryState,
-    /// How often they were delivered.
+    /// The delivery count.
     pub count: i16,
 }
 
 impl DeliveryBatch {
-    /// A batch as another process sent or stored it; `None` if it has an impossible value.
+    /// Validates a batch that another process sent or stored. Returns `None` if a value is invalid.
     pub fn checked(first: Offset, last: Offset, state: i8, count: i16) -> Option<DeliveryBatch> {
         let state = DeliveryState::from_code(state)?;
         let is_sound = 0 <= first && first <= last && last < Offset::MAX && count >= 0;

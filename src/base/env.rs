@@ -59,14 +59,14 @@ thread_local! {
     static MAIN_RUNTIME: OnceCell<Handle> = const { OnceCell::new() };
 }
 
-/// A future on the heap.
+/// A boxed future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A bound listener.
 pub trait Listener: Send + Sync {
     /// Waits for the next connection.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Duplex>, SocketAddr)>>;
-    /// The address that was bound, with the port the system chose if port 0 was asked for.
+    /// The bound address, with the port that the system chose if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
@@ -77,7 +77,7 @@ pub trait Net: Send + Sync {
     fn bind<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
     /// Connects to `host:port`.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>>;
-    /// The addresses of a host name; a network without names knows addresses only.
+    /// Resolves a host name. A network without name resolution accepts only IP addresses.
     fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
         Box::pin(async move { host.parse().map(|address| vec![address]).map_err(io::Error::other) })
     }
@@ -100,10 +100,10 @@ struct Inner {
     is_aborted: AtomicBool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
-    /// The part of them that [`delayable_blocking`] may take.
+    /// The share of the blocking threads that [`delayable_blocking`] may use.
     delayable: Arc<Semaphore>,
     aside_turns: Semaphore,
-    /// `None` inside if the runtime could not be started.
+    /// Holds `None` if the runtime could not be started.
     low_priority: OnceLock<Option<Handle>>,
     memory: MemoryBudget,
     /// The first panic of a vital task.
@@ -145,12 +145,12 @@ pub fn shift_wall_clock(env: &Env, by_ms: i64) {
 }
 
 impl Env {
-    /// The real world: system clock, operating-system randomness, kernel sockets.
+    /// The production environment: system clock, operating-system randomness and kernel sockets.
     pub fn real() -> Env {
         Env::build(Wall::System, ChaCha12Rng::from_os_rng(), Arc::new(KernelNet), false)
     }
 
-    /// A simulated world: every number drawn comes from `seed`, the wall clock starts at `wall_start_ms`.
+    /// A simulated environment: all random numbers derive from `seed`, and the wall clock starts at `wall_start_ms`.
     pub fn simulated(seed: u64, wall_start_ms: WallMillis, net: Arc<dyn Net>) -> Env {
         Env::build(Wall::From(wall_start_ms.into(), Instant::now()), ChaCha12Rng::seed_from_u64(seed), net, true)
     }
@@ -187,7 +187,7 @@ impl Env {
         &self.0.memory
     }
 
-    /// Puts the shares of the memory limit in force. Call it before any blocking work.
+    /// Applies the shares of the memory limit. Call it before any blocking work.
     pub fn divide_memory(&self, shares: MemoryShares) {
         let before = self.0.memory.shares().blocking_threads;
         for (threads, part) in [(&self.0.blocking, 1), (&self.0.delayable, 2)] {
@@ -197,12 +197,12 @@ impl Env {
         self.0.memory.divide(shares);
     }
 
-    /// Monotonic now.
+    /// The current monotonic time.
     pub fn now(&self) -> Instant {
         Instant::now()
     }
 
-    /// Wall-clock now, in milliseconds since the epoch.
+    /// The current wall-clock time, in milliseconds since the epoch.
     pub fn wall_ms(&self) -> WallMillis {
         match &self.0.wall {
             Wall::System => {
@@ -241,7 +241,8 @@ impl Env {
         tokio::time::timeout(duration, future).await.ok()
     }
 
-    /// Spawns a task that ends with this `Env`. A panic ends the task only; the caller that awaits the handle sees it.
+    /// Spawns a task that ends with this `Env`. A panic ends only that task, and is reported to the caller that awaits
+    /// the handle.
     pub fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -250,7 +251,7 @@ impl Env {
         self.spawn_boxed(Box::pin(future))
     }
 
-    /// The runtime's code for a task is compiled once per type of its result, not once per task.
+    /// Takes a boxed future, so that the runtime's task code is compiled once per result type, not once per task.
     fn spawn_boxed<T: Send + 'static>(&self, mut future: BoxFuture<'static, T>) -> JoinHandle<T> {
         let handle = if self.0.simulated {
             let gate = self.0.gate.clone();
@@ -291,7 +292,7 @@ impl Env {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Aborts every task spawned through this `Env`: the end of a process, for tests that crash a broker.
+    /// Aborts every task spawned through this `Env`. Tests that crash a broker use it to simulate process exit.
     pub fn abort_all(&self) {
         self.0.is_aborted.store(true, Ordering::Release);
         for task in self.0.tasks.lock().drain(..) {
@@ -304,13 +305,13 @@ impl Env {
         self.0.is_aborted.load(Ordering::Acquire) || Handle::try_current().is_err()
     }
 
-    /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can cause any
-    /// amount of such work, so it queues while as many threads are busy with it as the memory budget allows.
+    /// Runs blocking disk work off the async workers, or inline in simulation, where disks never block. Clients can
+    /// cause any amount of such work, so it is queued while all the threads that the memory budget allows are busy.
     pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         if self.0.simulated {
             return work();
         }
-        // The semaphore is never closed. The work keeps its permit, also when the caller has stopped waiting for it.
+        // The semaphore is never closed. The work keeps its permit even if the caller has stopped waiting for it.
         let permit = Arc::clone(&self.0.blocking).acquire_owned().await;
         let work = move || {
             let _permit = permit;
@@ -355,8 +356,8 @@ impl Env {
         Ok(())
     }
 
-    /// Starts a thread with a stack of `stack_bytes` that gets less of a busy CPU than the others, and that nothing
-    /// waits for. Never used in simulation.
+    /// Starts a low-priority thread with a stack of `stack_bytes`. The thread is never joined. Never used in
+    /// simulation.
     pub fn humble_thread(
         &self,
         name: &str,
@@ -394,7 +395,7 @@ impl Env {
         self.0.rng.lock().next_u64()
     }
 
-    /// A random text of 32 digits and letters, for one login.
+    /// A random string of 32 digits and letters, for one authentication exchange.
     pub fn random_text(&self) -> String {
         format!("{:016x}{:016x}", self.random_u64(), self.random_u64())
     }
@@ -404,7 +405,7 @@ impl Env {
         if bound == 0 { 0 } else { self.0.rng.lock().random_range(0..bound) }
     }
 
-    /// A random version-4 id that does not start with `-` in its textual form, as `Uuid.randomUuid` promises.
+    /// A random version-4 UUID whose string form does not start with `-`, as `Uuid.randomUuid` guarantees.
     pub fn random_uuid(&self) -> KafkaUuid {
         loop {
             let mut bytes = [0u8; 16];
@@ -437,7 +438,7 @@ impl Env {
     }
 }
 
-/// As [`Env::blocking`], for the reads of consumers. They take at most half of the threads.
+/// Like [`Env::blocking`], for consumer reads, which use at most half of the threads.
 pub async fn delayable_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + Send + 'static) -> T {
     if env.0.simulated {
         return work();
@@ -446,8 +447,8 @@ pub async fn delayable_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce(
     env.blocking(move || (work(), permit).0).await
 }
 
-/// As [`Env::blocking`], for work that HTTP requests cause. It has threads of its own, which principals share fairly,
-/// so no Kafka request waits for it.
+/// Like [`Env::blocking`], for work caused by HTTP requests. It runs on separate threads, shared fairly among
+/// principals, so no Kafka request waits for it.
 pub async fn fair_blocking<T: Send + 'static>(
     env: &Env,
     owner: &Arc<str>,
@@ -479,8 +480,9 @@ impl LocalListener {
     }
 }
 
-/// `TCP_NOTSENT_LOWAT`: the unsent bytes that a socket buffers. Megabytes of them would drop out of the CPU caches
-/// before they are sent. Unlike a small send buffer, this does not limit a connection with a long round trip.
+/// `TCP_NOTSENT_LOWAT`: the limit on unsent bytes that a socket buffers. Megabytes of them would be evicted from the
+/// CPU caches before they are sent. Unlike a small send buffer, this does not throttle a connection with a long
+/// round-trip time.
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// The kernel's TCP.
@@ -510,7 +512,7 @@ impl Net for KernelNet {
     }
 }
 
-/// Binds every interface, for both versions of IP as Java does: clients that resolve `localhost` may try `::1` only.
+/// Binds every interface, for both IPv4 and IPv6, as Java does: clients that resolve `localhost` may try only `::1`.
 async fn bind_everywhere(port: u16) -> io::Result<tokio::net::TcpListener> {
     match bind_both(port) {
         // A kernel without IPv6, or with it switched off.

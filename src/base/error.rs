@@ -183,7 +183,7 @@ impl std::fmt::Display for ErrorCode {
     }
 }
 
-/// A code with the sentence that goes into an `ErrorMessage` field: what an operator reads in the tool's output.
+/// An error code with the text for an `ErrorMessage` field, which operators see in the output of their tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApiError {
     pub code: ErrorCode,

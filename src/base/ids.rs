@@ -1,4 +1,4 @@
-//! Names and numbers of Kafka's things, as types.
+//! Types for Kafka's names and identifiers.
 //!
 //! Invariants: a `TopicId` prints as Kafka prints it (22 characters of base64url, no padding); a topic name that passed
 //! [`check_topic_name`] is safe in keys, file names and metric labels.
@@ -12,7 +12,7 @@ pub type Offset = i64;
 pub type LeaderEpoch = i32;
 /// Id of an idempotent or transactional producer (KIP-98); -1 means none.
 pub type ProducerId = i64;
-/// What a producer writes with: its id, and an epoch that tells it from earlier producers with the same id.
+/// A producer ID, with the epoch that distinguishes this producer from earlier ones with the same ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerIdentity {
     pub id: ProducerId,
@@ -23,7 +23,7 @@ pub struct ProducerIdentity {
 pub type PartitionIndex = i32;
 /// Milliseconds since 1970-01-01 UTC.
 pub type WallMillis = i64;
-/// A topic name, shared.
+/// A reference-counted topic name.
 pub type TopicName = Arc<str>;
 
 /// The id of a broker: `node.id`.
@@ -36,8 +36,8 @@ impl fmt::Display for BrokerId {
     }
 }
 
-/// A 128-bit id in Kafka's textual form (`org.apache.kafka.common.Uuid`). Used for topics, directories and
-/// incarnations. Aligned as its neighbours are, not to 16 bytes: partitions hold several.
+/// A 128-bit ID in Kafka's textual form (`org.apache.kafka.common.Uuid`). Used for topics, directories and
+/// incarnations. It is aligned like the neighbouring fields, not to 16 bytes, because each partition holds several.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, serde::Serialize, serde::Deserialize)]
 #[repr(Rust, packed(8))]
 pub struct KafkaUuid(pub u128);
@@ -107,7 +107,7 @@ impl From<KafkaUuid> for uuid::Uuid {
     }
 }
 
-/// The id of a cluster: the text that its owner chose, which clients are told unchanged. Empty means none.
+/// The cluster ID: a string chosen by the cluster's owner, and returned to clients unchanged. Empty means none.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ClusterId(Arc<str>);
 
@@ -121,7 +121,8 @@ impl ClusterId {
         self.0.is_empty()
     }
 
-    /// The 16 bytes that stand for the id between controllers: itself if it is a [`KafkaUuid`], else a hash (FNV-1a).
+    /// The 16 bytes that represent the ID between controllers: the ID itself if it is a [`KafkaUuid`], otherwise its
+    /// FNV-1a hash.
     pub fn uuid(&self) -> KafkaUuid {
         if self.is_none() {
             return KafkaUuid::ZERO;
@@ -151,7 +152,7 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// A partition by the name of its topic.
+/// A partition, identified by topic name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TopicPartition {
     pub topic: TopicName,
@@ -170,7 +171,8 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// A partition by the id of its topic: what survives deletion and re-creation under the same name.
+/// A partition, identified by topic ID, which stays unambiguous when a topic is deleted and recreated under the same
+/// name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TopicIdPartition {
     pub topic: TopicId,
@@ -189,10 +191,10 @@ pub mod internal_topics {
     }
 }
 
-/// The topic with the completed orders that have left the cluster metadata. Only brokers write it.
+/// The topic that archives completed jobs once they are removed from the cluster metadata. Only brokers write to it.
 pub const JOB_ARCHIVE_TOPIC: &str = "__ottla_orders";
 
-/// The start of the group IDs and transactional IDs with which brokers deliver the records of delay topics.
+/// The prefix of the group IDs and transactional IDs that brokers use to deliver the records of delay topics.
 pub const DELAY_GROUP_PREFIX: &str = "__ottla_delay.";
 
 /// The group whose offsets say which records of a delay topic have been delivered.
@@ -203,7 +205,7 @@ pub fn delay_group(topic: &str) -> String {
 /// Longest topic name (`Topic.MAX_NAME_LENGTH`).
 pub const TOPIC_NAME_LENGTH_MAX: usize = 249;
 
-/// Checks a topic name by Kafka's rules; the error is Kafka's own sentence after `Topic name is invalid: `.
+/// Validates a topic name by Kafka's rules. The error is the text that Kafka puts after `Topic name is invalid: `.
 pub fn check_topic_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("the empty string is not allowed".into());

@@ -29,7 +29,7 @@ pub struct LogOutputFigures {
 #[derive(Default)]
 struct QueuedLines {
     bytes: Vec<u8>,
-    /// Lines that were queued and written so far.
+    /// The number of lines queued and written so far.
     queued: u64,
     written: u64,
     /// A caller has timed out, and the queue has not been empty since.

@@ -1,7 +1,7 @@
-//! The memory budget of a broker: its limit, the share of each use, and the pools from which responses reserve.
+//! The memory budget of a broker: its limit, the share of each use, and the pools from which responses reserve memory.
 //!
-//! Invariant: the limit is divided once, before the data directories open. Until then, and in programs that are no
-//! broker, the shares are those of [`ASSUMED_LIMIT_BYTES`].
+//! Invariant: the limit is divided once, before the data directories open. Until then, and in processes that are not
+//! brokers, the shares are those of [`ASSUMED_LIMIT_BYTES`].
 
 mod allowance;
 mod fair_pool;
@@ -31,15 +31,15 @@ pub struct MemoryBudget {
     pub followers: ResponsePool,
     /// For the requests and responses of the console, the schema registry and the REST proxy.
     pub http: FairPool,
-    /// The threads that parse and convert for them.
+    /// The threads that parse and convert data for HTTP requests.
     pub(crate) http_threads: FairPool,
     /// For the producer state of all partitions, and for transactional IDs.
     pub producers: StateLimit,
     /// For the groups and offsets of the coordinator.
     pub groups: StateLimit,
-    /// For the members of those groups. A full `groups` therefore stops no consumer.
+    /// For group members. Consumers therefore keep working when `groups` is full.
     pub members: StateLimit,
-    /// For ACLs and the settings of groups, whose size the metadata image knows.
+    /// For ACLs and group settings, whose size is tracked by the metadata image.
     pub acls: StateAllowance,
     rejection_logged_ms: AtomicI64,
 }
@@ -96,7 +96,7 @@ impl MemoryBudget {
         last_ms != 0 && now_ms.abs_diff(last_ms) < 60_000
     }
 
-    /// True once every ten seconds: a client whose new state is rejected may repeat its request without a pause.
+    /// True at most once every ten seconds, because a client whose new state is rejected may retry without backoff.
     pub fn should_log_rejection(&self, now_ms: i64) -> bool {
         let is_due = |last_ms: i64| (now_ms.abs_diff(last_ms) >= 10_000).then_some(now_ms);
         self.rejection_logged_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_ok()

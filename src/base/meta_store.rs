@@ -1,7 +1,8 @@
-//! Where the quorum keeps its log, vote and snapshot: what it needs of a key-value store, and a twin in memory.
+//! The key-value store interface for the quorum's log, vote and snapshot, and an in-memory implementation.
 //!
-//! Invariants every store keeps: one `put_many` is atomic; writes become durable in the order they were made, so a
-//! synced write also makes durable what was written before it. The twin models what a power cut does to the rest.
+//! Invariants of every store: one `put_many` is atomic; writes become durable in the order they were made, so a synced
+//! write also makes all earlier writes durable. The in-memory store models the effect of a power failure on unsynced
+//! writes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 /// One row to write: its key, and its value or `None` to remove it.
 pub type StoreWrite = (Vec<u8>, Option<Vec<u8>>);
 
-/// A small ordered key-value store of its own. Calls may block; an error of `put_many` is final.
+/// A small, dedicated, ordered key-value store. Calls may block. An error from `put_many` is permanent.
 pub trait MetaStore: Send + Sync {
     /// Applies the writes in order and atomically; with `sync` they are durable when it returns.
     fn put_many(&self, writes: Vec<StoreWrite>, sync: bool) -> io::Result<()>;
@@ -25,13 +26,14 @@ pub trait MetaStore: Send + Sync {
     /// The rows with `from ≤ key < to`, in the order of keys.
     fn scan(&self, from: &[u8], to: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>>;
 
-    /// How long a write takes at most beside what its call takes: of a simulated disk, whose calls take no time.
+    /// The maximum latency of a write in addition to the duration of the call. For simulated disks, whose calls take no
+    /// time.
     fn delay_max(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Puts a copy of everything written so far into the folder `to`, which must not exist. A store that is on no disk
-    /// has none.
+    /// Copies everything written so far into the directory `to`, which must not exist. Unsupported by stores that are
+    /// not on disk.
     fn back_up(&self, _to: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -48,9 +50,9 @@ struct MemoryState {
     durable: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Writes since the last sync, oldest first.
     volatile: Vec<Vec<StoreWrite>>,
-    /// What a reader sees: both of them.
+    /// What a reader sees: both durable and volatile writes.
     visible: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The process died: its last breaths reach no disk.
+    /// The process has crashed, so its remaining writes never reach the disk.
     dead: bool,
     delay_max: Duration,
 }
@@ -74,7 +76,7 @@ impl MemoryStore {
         Arc::new(MemoryStore { state: Mutex::new(next) })
     }
 
-    /// From now on every write takes up to `delay`, and what was not written yet is lost with a crash.
+    /// Makes every later write take up to `delay`. Writes that have not completed are lost in a crash.
     pub fn set_delay_max(&self, delay: Duration) {
         self.state.lock().delay_max = delay;
     }

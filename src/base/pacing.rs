@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// Keeps the sum of an `Instant` and a cost from overflowing.
 const COST_MAX: Duration = Duration::from_secs(365 * 86_400);
 
-/// Gives consecutive time slots to pieces of work. Idle time is not saved up.
+/// Assigns consecutive time slots to units of work. Idle time does not accumulate as credit.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Pacer {
     busy_until: Option<Instant>,

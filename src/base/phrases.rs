@@ -1,9 +1,9 @@
-//! Numbers, sizes, spans of time and the names that clients choose, as people read them. Pure.
+//! Human-readable formatting of numbers, sizes, durations and client-chosen names. Pure.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// `1,234,567`.
+/// Formats a number with thousands separators: `1,234,567`.
 pub fn grouped(number: impl Into<i128>) -> String {
     let number = number.into();
     let digits = number.unsigned_abs().to_string();
@@ -17,13 +17,13 @@ pub fn grouped(number: impl Into<i128>) -> String {
     text
 }
 
-/// `1 replica`, `1,200 replicas`.
+/// Formats a count with its noun: `1 replica`, `1,200 replicas`.
 pub fn counted(count: impl TryInto<i128>, noun: &str) -> String {
     let count = count.try_into().unwrap_or(i128::MAX);
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 
-/// `512 B`, `1.5 KiB`, `120 GiB`.
+/// Formats a size in binary units: `512 B`, `1.5 KiB`, `120 GiB`.
 pub fn byte_size(bytes: u64) -> String {
     let mut size = bytes as f64;
     let mut units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].as_slice();
@@ -34,7 +34,8 @@ pub fn byte_size(bytes: u64) -> String {
     format!("{size:.*} {}", usize::from(bytes >= 1024 && size < 99.95), units[0])
 }
 
-/// `250 ms`, `42 s`, `5 min 3 s`, `2 h`, `7 d 1 h`: the two largest units. Less than nothing is nothing.
+/// Formats a duration in its two largest units: `250 ms`, `42 s`, `5 min 3 s`, `2 h`, `7 d 1 h`. A negative duration is
+/// shown as zero.
 pub fn time_span(ms: i64) -> String {
     const UNITS: [(i64, &str); 4] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")];
     let Some(first) = UNITS.iter().position(|(unit, _)| ms >= *unit) else {
@@ -47,14 +48,15 @@ pub fn time_span(ms: i64) -> String {
     }
 }
 
-/// True for a character that moves the cursor, commands a terminal, turns the text around, or cannot be seen.
+/// True for a character that moves the cursor, controls a terminal, changes the text direction, or is invisible.
 pub fn is_deceptive(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{feff}')
         || matches!(c, '\u{2060}'..='\u{2069}')
 }
 
-/// A client's text on one line of a page or a terminal: what [`is_deceptive`] is written as an escape.
+/// Makes client-supplied text safe for one line of a page or a terminal, by escaping the characters that match
+/// [`is_deceptive`].
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_deceptive) {
         return text.into();
@@ -66,7 +68,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     shown.into()
 }
 
-/// A client's text as one word of a shell's command that is safe to paste. Only bash and zsh read the escapes.
+/// Quotes client-supplied text as one shell word that is safe to paste. Only bash and zsh interpret the escapes.
 pub fn shell_word(text: &str) -> Cow<'_, str> {
     if !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/@+".contains(c)) {
         return text.into();
@@ -75,7 +77,7 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
     }
     let mut word = String::from("$'");
     for c in text.chars() {
-        // Without a quote or a backslash of its own, the word also ends in the right place for a plain sh.
+        // Quotes and backslashes are hex-escaped too, so that a plain sh also finds the correct end of the word.
         if is_deceptive(c) || "'\\!".contains(c) {
             c.encode_utf8(&mut [0; 4]).bytes().for_each(|byte| word.push_str(&format!("\\x{byte:02x}")));
         } else {

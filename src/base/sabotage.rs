@@ -72,8 +72,8 @@ sabotages! {
         LiveMiscounted
         DeletedUnflushed
         SaltKept;
-    /// The faults of voters that meet empty disks; each must be found by the simulation of a lost majority within 40
-    /// seeds.
+    /// The faults of voters that start with empty disks; each must be found by the simulation of a lost majority within
+    /// 40 seeds.
     OF_LOST_MAJORITIES:
         FoundedUnasked
         HistoryUnchecked;
@@ -111,7 +111,8 @@ sabotages! {
         DeposedLeaderBelieved;
 }
 
-/// A deliberate fault in the care of disks and their files. [`Sabotage`] is exported, and gets no more variants.
+/// A deliberate fault in the maintenance of disks and their files. [`Sabotage`] is exported, so no variants can be
+/// added to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairSabotage {
     /// A stalled directory keeps its leaderships.
@@ -124,7 +125,7 @@ pub enum RepairSabotage {
     RebuiltWhileEligible,
     /// The scrubber reports no damage.
     ScrubberBlind,
-    /// Compaction writes without a claim on the free space.
+    /// Compaction writes without reserving free space.
     SpaceUnclaimed,
     /// Small blocks are merged although something lies between them.
     MergedOverGap,
@@ -137,11 +138,11 @@ pub enum RepairSabotage {
 pub enum DelaySabotage {
     /// Records are delivered shortly before they are due.
     DeliveredEarly,
-    /// A transaction with an unknown outcome is taken as committed.
+    /// A transaction with an unknown outcome is treated as committed.
     CommitAssumed,
-    /// A transaction with an unknown outcome is taken as aborted.
+    /// A transaction with an unknown outcome is treated as aborted.
     AbortAssumed,
-    /// A record that is due before the last delivery is taken as delivered.
+    /// A record that is due before the last delivery is treated as delivered.
     LateRecordSkipped,
     /// Retention may delete the records that are waiting.
     WaitingRecordsReleased,

@@ -1,15 +1,15 @@
-//! Values over ranges of offsets.
+//! A map from offset ranges to values.
 //!
-//! Invariants: ranges do not overlap, and neighbours with equal values are one range. Pure.
+//! Invariants: ranges do not overlap, and adjacent ranges with equal values are merged. Pure.
 
 use std::collections::BTreeMap;
 
 use crate::ids::Offset;
 
-/// Ranges of offsets, each with a value. Offsets without one lie between them.
+/// Offset ranges, each with a value. There may be gaps between them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Spans<V> {
-    /// By the first offset: the last one, and the value.
+    /// Maps the first offset of each range to its last offset and its value.
     spans: BTreeMap<Offset, (Offset, V)>,
 }
 
@@ -25,7 +25,7 @@ impl<V: Clone + PartialEq> Spans<V> {
         self.spans.iter().map(|(first, (last, value))| (*first, *last, value))
     }
 
-    /// The ranges that have an offset in `first..=last`, cut to it.
+    /// The ranges that overlap `first..=last`, clipped to it.
     pub fn within(&self, first: Offset, last: Offset) -> impl Iterator<Item = (Offset, Offset, &V)> {
         let from = self.spans.range(..=first).next_back().map_or(first, |(start, _)| *start);
         let touched = self.spans.range(from..).take_while(move |(start, _)| **start <= last);
@@ -47,8 +47,8 @@ impl<V: Clone + PartialEq> Spans<V> {
         self.spans.values().next_back().map(|(last, _)| *last)
     }
 
-    /// Gives the offsets `first..=last` new values. `change` is called with each value that is there, and with `None`
-    /// for offsets without one; what it returns holds from then on.
+    /// Updates the values of the offsets `first..=last`. `change` is called with each existing value, and with `None`
+    /// for offsets without one, and returns the new value.
     pub fn change(&mut self, first: Offset, last: Offset, mut change: impl FnMut(Option<&V>) -> Option<V>) {
         if first > last {
             return;
@@ -85,7 +85,7 @@ impl<V: Clone + PartialEq> Spans<V> {
         }
     }
 
-    /// Has a range begin at `at`, if `at` lies inside one.
+    /// Splits the range that contains `at`, if any, so that a range begins at `at`.
     fn split(&mut self, at: Offset) {
         let Some((_, (last, value))) = self.spans.range_mut(..at).next_back() else { return };
         if *last >= at {
@@ -95,7 +95,7 @@ impl<V: Clone + PartialEq> Spans<V> {
         }
     }
 
-    /// Adds a range where there is none, joined with an equal one before it.
+    /// Inserts a range into a gap, and merges it with the preceding range if their values are equal.
     fn put(&mut self, first: Offset, last: Offset, value: Option<V>) {
         let Some(value) = value else { return };
         match self.spans.range_mut(..first).next_back() {
@@ -104,7 +104,7 @@ impl<V: Clone + PartialEq> Spans<V> {
         }
     }
 
-    /// Joins the range that ends at `last` with an equal one behind it.
+    /// Merges the range that ends at `last` with the following range if their values are equal.
     fn join(&mut self, last: Offset) {
         let Some(after) = last.checked_add(1) else { return };
         let Some((end, value)) = self.spans.get(&after).cloned() else { return };

@@ -1,11 +1,10 @@
-//! What differs between operating systems, in two forms with the same functions: one for Linux, and a portable one for
-//! macOS. The cargo feature `portable` selects the latter on Linux, too, so that tests can run it there
-//! (docs/decisions/0026).
+//! Platform-specific code, in two implementations with the same functions: one for Linux, and a portable one for macOS.
+//! The cargo feature `portable` selects the latter on Linux, too, so that tests can run it there (docs/decisions/0026).
 //!
-//! Invariants: no other module names anything that only Linux has. The portable form has no `cfg`, so what is tested on
-//! Linux is what macOS runs. Both forms read and write the same files.
+//! Invariants: no other module uses anything Linux-specific. The portable implementation has no `cfg`, so what is
+//! tested on Linux is what macOS runs. Both implementations read and write the same files.
 //!
-//! A sync needs no function here: on macOS, `File::sync_all` and `File::sync_data` are both `F_FULLFSYNC`.
+//! Syncing needs no function here: on macOS, `File::sync_all` and `File::sync_data` are both `F_FULLFSYNC`.
 
 #![allow(clippy::disallowed_types, reason = "these are the options of the sockets that `Env` opens")]
 
@@ -13,7 +12,7 @@ mod figures;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 mod port;
-// Every run of the unit tests compiles and tests it, whichever form is selected.
+// The unit tests always compile and test this module, whichever implementation is selected.
 #[cfg(any(test, feature = "portable", not(target_os = "linux")))]
 #[cfg_attr(test, allow(dead_code))]
 mod portable;
@@ -42,9 +41,9 @@ pub use form::{
 pub use ottla_page_cache::CachedPages;
 pub use port::ReservedPort;
 
-/// Gives the empty `file` blocks for `bytes`, without writing them.
+/// Preallocates blocks for `bytes` in the empty `file`, without writing them.
 pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
-    // On macOS rustix makes F_PREALLOCATE of this.
+    // On macOS, rustix implements this with F_PREALLOCATE.
     Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes)?)
 }
 
@@ -52,7 +51,7 @@ pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
 pub fn load_into_cache(mut file: &File, at: u64, length: usize) -> io::Result<usize> {
     file.seek(SeekFrom::Start(at))?;
     let mut bytes = file.take(length as u64);
-    // Linux passes pages to this device without a copy. A regular file of that name must not get them.
+    // Linux passes pages to this device without copying them. If the path is a regular file, it must not be written to.
     let null = File::options().write(true).open("/dev/null").ok();
     let loaded = match null.filter(|null| null.metadata().is_ok_and(|it| it.file_type().is_char_device())) {
         Some(mut null) => io::copy(&mut bytes, &mut null)?,
@@ -85,7 +84,8 @@ pub fn raise_open_files_limit() -> io::Result<()> {
     }
 }
 
-/// `limit` with the soft limit at the hard one, or at `ceiling` if that is lower; `None` if it is as high already.
+/// `limit` with the soft limit raised to the hard limit, or to `ceiling` if that is lower; `None` if it is already that
+/// high.
 fn raised(limit: Rlimit, ceiling: u64) -> Option<Rlimit> {
     let wanted = limit.maximum.map_or(ceiling, |hard| hard.min(ceiling));
     (limit.current? < wanted).then_some(Rlimit { current: Some(wanted), ..limit })

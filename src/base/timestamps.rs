@@ -1,4 +1,4 @@
-//! The timestamps of records as text (RFC 3339), from 1970 to 9999. Pure.
+//! Parsing and formatting of record timestamps (RFC 3339), from 1970 to 9999. Pure.
 
 use std::ops::Range;
 
@@ -9,14 +9,14 @@ use crate::ids::WallMillis;
 /// Up to the first day of the year 10000.
 const KNOWN: Range<WallMillis> = 0..253_402_300_800_000;
 
-/// A time such as `2026-02-05T19:14:42.5+01:00`, or seconds since 1970 such as `1770315282.5`, as Jackson reads them.
-/// What is finer than a millisecond is cut off.
+/// Parses a time such as `2026-02-05T19:14:42.5+01:00`, or seconds since 1970 such as `1770315282.5`, as Jackson does.
+/// The result is truncated to milliseconds.
 pub fn parse_timestamp(text: &str) -> Option<WallMillis> {
     let found = if text.contains(':') { date_and_time(text) } else { milliseconds(text) };
     found.filter(|ms| KNOWN.contains(ms))
 }
 
-/// In UTC, as Java's `Instant` prints it: with milliseconds only if there are any.
+/// Formats a timestamp in UTC, as Java's `Instant` does: milliseconds appear only if they are not zero.
 pub fn timestamp_text(ms: WallMillis) -> String {
     let limit = if ms < 0 { UtcDateTime::MIN } else { UtcDateTime::MAX };
     let time = UtcDateTime::from_unix_timestamp(ms.div_euclid(1000)).unwrap_or(limit);
@@ -43,7 +43,7 @@ fn date_and_time(text: &str) -> Option<WallMillis> {
     )
 }
 
-/// `Z`, `+01:30`, `+0130` or `+01`.
+/// Parses a UTC offset into minutes: `Z`, `+01:30`, `+0130` or `+01`.
 fn zone_minutes(zone: &str) -> Option<i64> {
     let (sign, rest) = zone.split_at_checked(1)?;
     if sign.eq_ignore_ascii_case("z") {
@@ -54,7 +54,7 @@ fn zone_minutes(zone: &str) -> Option<i64> {
     Some((digits(hours, 0..24)? * 60 + minutes) * if sign == "-" { -1 } else { 1 })
 }
 
-/// Seconds, perhaps with a fraction.
+/// Parses seconds, with an optional fraction, into milliseconds.
 fn milliseconds(seconds: &str) -> Option<i64> {
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     let is_decimal = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());

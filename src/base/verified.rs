@@ -4,13 +4,13 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VerificationId(pub u64);
 
-/// What is known of the transaction that a batch is part of.
+/// The verification state of the transaction that a batch belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verified {
-    /// The coordinator was not asked, and the append does not need its answer.
+    /// The coordinator was not queried, and the append does not need its confirmation.
     Unchecked,
-    /// It was open in this partition.
+    /// The transaction was already open in this partition.
     Open,
-    /// Its coordinator has confirmed the partition.
+    /// The transaction's coordinator has confirmed the partition.
     By(VerificationId),
 }

@@ -16,7 +16,7 @@ pub const LEVEL_0_1: i16 = 1;
 pub const LEVEL_0_2: i16 = 2;
 /// Storage format 4: the index may have packed rows.
 pub const LEVEL_PACKED_ROWS: i16 = 3;
-/// Tier format 2: old runs are listed in indexes in the bucket, and completed orders in an archive topic.
+/// Tier format 2: old runs are listed in indexes in the bucket, and completed jobs in an archive topic.
 pub const LEVEL_TIER_INDEXES: i16 = 4;
 /// Topic policies: every node enforces `ottla.topic.policies`. No stored format changes.
 pub const LEVEL_TOPIC_POLICIES: i16 = 5;
@@ -43,7 +43,7 @@ pub fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or("unknown")
 }
 
-/// Both as `ottla --version` prints them: `0.2.0 (1a2b3c4d)`.
+/// The version and the commit, as `ottla --version` prints them: `0.2.0 (1a2b3c4d)`.
 pub fn with_commit() -> String {
     format!("{VERSION} ({})", commit())
 }

@@ -1,10 +1,10 @@
-//! The authorizer that decides by the ACLs of the cluster (`StandardAuthorizer`), and its audit log.
+//! The authorizer that applies the cluster's ACLs (`StandardAuthorizer`), and its audit log.
 //!
-//! A denial beats everything that is allowed, however narrow or wide the patterns are. A resource that no ACL is about
-//! is closed, unless `allow.everyone.if.no.acl.found` is set. The lines of the audit log are Kafka's, because people
-//! parse them; their logger is `kafka.authorizer.logger`. Only so many of them are written each second.
+//! A deny ACL overrides every allow ACL, however narrow or wide the patterns are. Access to a resource without a
+//! matching ACL is denied, unless `allow.everyone.if.no.acl.found` is set. Audit log lines use Kafka's format, because
+//! people parse them, and their logger is `kafka.authorizer.logger`. They are rate limited.
 //!
-//! Invariant: every question is decided on one image.
+//! Invariant: every authorization decision is based on a single metadata image.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,15 +21,16 @@ use ottla_security::acl::{
 };
 use ottla_security::listeners::AuthorizerSettings;
 
-/// A name that no ACL is about: what is allowed on it is allowed everywhere (`Authorizer.authorizeByResourceType`).
+/// A name that no ACL refers to: whatever is allowed on it is allowed everywhere
+/// (`Authorizer.authorizeByResourceType`).
 const ANY_NAME: &str = "hardcode";
 
-/// Decides by ACLs.
+/// Authorizes operations by ACLs.
 pub struct AclAuthorizer {
     env: Env,
     metadata: Metadata,
     settings: AuthorizerSettings,
-    /// Of lines about denials, which every client can cause.
+    /// The rate limit for log lines about denials, which any client can cause.
     limit: AuditLimit,
 }
 
@@ -40,7 +41,7 @@ impl AclAuthorizer {
     }
 
     fn log(&self, requester: &Requester, request: &Question<'_>, rule: &MatchingRule) {
-        // Lines are only written for a logger that is open.
+        // A line is only formatted if its log level is enabled.
         match (request.is_explicit, rule.allows()) {
             (true, false) => {
                 let Some(left_out) = self.limit.admit(self.env.now()) else { return };
@@ -62,12 +63,12 @@ impl AclAuthorizer {
 #[derive(PartialEq, Eq, Debug)]
 enum MatchingRule {
     SuperUser,
-    /// No ACL decides.
+    /// No ACL matches.
     Default {
         allows: bool,
     },
     Acl(Acl),
-    /// This node has no metadata yet, so it cannot know whether an ACL decides.
+    /// This node has no metadata yet, so it cannot know whether an ACL matches.
     NotLoaded,
 }
 
@@ -124,14 +125,14 @@ fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, req
     allowed.map_or(default, MatchingRule::Acl)
 }
 
-/// False while a new node cannot tell that no ACL is about a resource. Nodes that are no super users have to form their
-/// quorum all the same: where there are none, or where they come without a name.
+/// False while a new node cannot yet know that a resource has no ACLs. Nodes that are not super users must still be
+/// able to form their quorum, so this is true if no super users are configured or if the requester is anonymous.
 fn is_open_by_default(settings: &AuthorizerSettings, image: &ClusterImage, requester: &Requester) -> bool {
     let is_nameless = requester.principal.to_string() == Principal::anonymous().to_string();
     !image.cluster_id.is_none() || settings.super_users.is_empty() || is_nameless
 }
 
-/// True if some resource of this type is open to the client: one that an ACL allows, and that no other denies.
+/// True if the client may access some resource of this type: one that an ACL allows and no other ACL denies.
 fn has_any(acls: &Acls, requester: &Requester, operation: Operation, resource_type: ResourceType) -> bool {
     let theirs = acls.iter().filter(|(pattern, rule)| {
         pattern.resource_type == resource_type

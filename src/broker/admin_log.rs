@@ -1,7 +1,7 @@
 //! The log of administrative changes: what was changed, by which principal, from which address.
 //!
-//! Invariants: a change is logged once in the cluster, where it is decided, and after it was made; also if its client
-//! has stopped waiting. A line is one line of bounded length, and holds no secret.
+//! Invariants: a change is logged once in the cluster, on the node that decides it, after it was made, even if its
+//! client has stopped waiting. Each entry is a single line of bounded length, and contains no secrets.
 
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -17,26 +17,27 @@ use ottla_base::error::ApiError;
 use ottla_config::{SettingType, broker_row};
 use ottla_metadata::{Alteration, CreatedTopic, ResourceKind, SettingAlteration, SettingChange};
 
-/// The longest description of a change, and the longest principal.
+/// The maximum length of a change's description, and of a principal.
 const CHARACTERS_MAX: usize = 2000;
 
-/// Administrative changes that are followed to their end although no client waits for them any more.
+/// The maximum number of administrative changes that are tracked to completion after their clients have stopped
+/// waiting.
 const ABANDONED_CHANGES_MAX: usize = 1024;
 
 /// Logs the changes of one request.
 #[derive(Clone, Default)]
 pub struct AdminLog {
-    /// `None`: the request changes nothing, or another node logs it.
+    /// `None` if the request changes nothing, or if another node logs it.
     client: Option<(Arc<Principal>, IpAddr)>,
 }
 
 impl AdminLog {
-    /// The log of the changes that `principal` asks for from `address`.
+    /// The log for the changes that `principal` requests from `address`.
     pub fn new(principal: Arc<Principal>, address: IpAddr) -> AdminLog {
         AdminLog { client: Some((principal, address.to_canonical())) }
     }
 
-    /// The same log, which stays silent if `is_silent`: for a request that only validates.
+    /// The same log, disabled if `is_silent`. For validate-only requests.
     pub fn unless(self, is_silent: bool) -> AdminLog {
         AdminLog { client: self.client.filter(|_| !is_silent) }
     }
@@ -68,7 +69,7 @@ impl AdminLog {
             ResourceKind::Group => format!("group {name:?}"),
         };
         let shown = |key: &str, sign: &str, value: &str| {
-            // A setting that is not known may be a secret of a plugin.
+            // An unknown setting may be a plugin's secret.
             let is_open =
                 *kind != ResourceKind::Broker || broker_row(key).is_some_and(|row| row.kind != SettingType::Password);
             if is_open { format!("{key}{sign}{value:?}") } else { format!("{key}{sign}[hidden]") }
@@ -91,31 +92,31 @@ impl AdminLog {
     }
 }
 
-/// Follows administrative changes to their end, also when no client waits for them any more.
+/// Tracks administrative changes to completion, even if their clients have stopped waiting.
 #[derive(Clone)]
 pub struct AdminChanges {
     env: Env,
-    /// A permit for each change that goes on without its client.
+    /// One permit for each change that continues without its client.
     abandoned: Arc<Semaphore>,
 }
 
 impl AdminChanges {
-    /// No changes yet.
+    /// Creates a tracker with no changes.
     pub fn new(env: &Env) -> AdminChanges {
         AdminChanges { env: env.clone(), abandoned: Arc::new(Semaphore::new(ABANDONED_CHANGES_MAX)) }
     }
 
     /// Wraps a change that logs itself. If the caller stops waiting, because of a timeout or a closed connection, the
-    /// change goes on in a task: it may be under way, and its line must not be lost.
+    /// change continues in a task: it may already be in progress, and its log line must not be lost.
     pub fn follow<F: Future + Send + 'static>(&self, change: F) -> AdminChange<F::Output> {
         AdminChange { changes: self.clone(), rest: Some(Box::pin(change)) }
     }
 }
 
-/// An administrative change that goes on in a task if it is dropped before its end.
+/// An administrative change that continues in a task if it is dropped before it completes.
 pub struct AdminChange<T: 'static> {
     changes: AdminChanges,
-    /// `None` once it has ended.
+    /// `None` once the change has completed.
     rest: Option<BoxFuture<'static, T>>,
 }
 
@@ -123,7 +124,7 @@ impl<T> Future for AdminChange<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut TaskContext<'_>) -> Poll<T> {
-        // It is out of its place while it runs, so that one that panics is not run again.
+        // Take the future out while it runs, so that it is not polled again after a panic.
         let mut rest = self.rest.take().expect("a change is not polled after its end");
         let outcome = rest.as_mut().poll(context);
         self.rest = outcome.is_pending().then_some(rest);
@@ -133,7 +134,7 @@ impl<T> Future for AdminChange<T> {
 
 impl<T> Drop for AdminChange<T> {
     fn drop(&mut self) {
-        // A node that is ending starts nothing.
+        // A node that is shutting down spawns no tasks.
         let Some(rest) = self.rest.take().filter(|_| !self.changes.env.has_ended()) else { return };
         match self.changes.abandoned.clone().try_acquire_owned() {
             Ok(place) => drop(self.changes.env.spawn(async move {
@@ -148,17 +149,17 @@ impl<T> Drop for AdminChange<T> {
     }
 }
 
-/// Those of the changes that were made; `outcomes` are in their order.
+/// The changes that succeeded. `outcomes` must be in the same order as `changes`.
 pub fn made<T, A, E>(changes: impl IntoIterator<Item = T>, outcomes: &[Result<A, E>]) -> impl Iterator<Item = T> {
     changes.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok()).map(|(change, _)| change)
 }
 
-/// The items with commas between them.
+/// Joins the items with commas.
 pub fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// The text with its control characters escaped, cut off if it is too long.
+/// The text with its control characters escaped, truncated if it is too long.
 fn one_line(text: &str) -> String {
     let mut line = String::new();
     for character in text.chars().take(CHARACTERS_MAX) {

@@ -1,22 +1,22 @@
-//! Holds log lines about refused requests and clients to a rate, so that a flood of them neither fills a disk nor slows
-//! the others.
+//! Rate limits log lines about rejected requests and clients, so that a flood of them neither fills a disk nor slows
+//! down other clients.
 //!
-//! Invariant: what is left out is counted, and the next line that is written says how much it was. Pure.
+//! Invariant: suppressed lines are counted, and the next line that is written reports their number. Pure.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The limit of one kind of line, such as those of the authorizer (`ottla.authorizer.log.rate.max`).
+/// The rate limit for one kind of log line, such as the authorizer's (`ottla.authorizer.log.rate.max`).
 pub struct AuditLimit {
-    /// So many lines are written in each period.
+    /// The maximum number of lines in each period.
     lines_max: u64,
     period: Duration,
     written: Mutex<AuditPeriod>,
 }
 
-/// What was written lately.
+/// The counters of the current period.
 #[derive(Default)]
 struct AuditPeriod {
     began: Option<Instant>,
@@ -30,12 +30,13 @@ impl AuditLimit {
         AuditLimit { lines_max, period: Duration::from_secs(1), written: Mutex::default() }
     }
 
-    /// One line in each `period`.
+    /// Allows one line in each `period`.
     pub fn one_in(period: Duration) -> AuditLimit {
         AuditLimit { lines_max: 1, period, written: Mutex::default() }
     }
 
-    /// `None`: the line is left out. Else it is written, and this many were left out since the one before.
+    /// Returns `None` if the line must be suppressed. Otherwise returns the number of lines suppressed since the
+    /// previous one.
     pub fn admit(&self, now: Instant) -> Option<u64> {
         let mut written = self.written.lock();
         if written.began.is_none_or(|began| now.duration_since(began) >= self.period) {

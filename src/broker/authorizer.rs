@@ -1,4 +1,4 @@
-//! The interface of an authorizer: the requester, the question, and the trait that decides.
+//! The authorizer interface: the requester, the action to authorize, and the trait that decides.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ pub struct Requester {
     pub request: &'static str,
 }
 
-/// What an authorizer is asked.
+/// An action to authorize: an operation on a resource.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'a> {
     pub operation: Operation,
     pub resource_type: ResourceType,
     pub name: &'a str,
-    /// True if the client asked for this very thing. Else the answer only decides what it gets to see, or another
-    /// right will do, and the audit log need not know.
+    /// True if the client requested exactly this action. Otherwise the result only filters what the client sees, or
+    /// another permission would suffice, so the audit log can omit it.
     pub is_explicit: bool,
 }
 
 /// Allows or denies operations (`org.apache.kafka.server.authorizer.Authorizer`).
 pub trait Authorizer: Send + Sync {
-    /// True if `requester` may do what `question` says.
+    /// True if `requester` may perform the action in `question`.
     fn authorize(&self, requester: &Requester, question: Question<'_>) -> bool;
 
     /// True if `requester` may do `operation` on at least one resource of this type, whether or not it exists.

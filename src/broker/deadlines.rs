@@ -10,22 +10,23 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 
-/// The least timeout of a write, which leaves time for the leader's own disk.
+/// The minimum timeout of a write, which leaves time for the leader's own disk.
 const LOCAL_WRITE: Duration = Duration::from_secs(1);
 
-/// How long a client waits for a write to partitions. In Kafka its timeout counts for the other replicas only: the
-/// leader answers before its disk has the write, so a client may send a timeout of 0. Here the disk comes first.
+/// How long a client waits for a write to partitions. In Kafka the timeout applies only to the other replicas: the
+/// leader responds before the write is on its disk, so a client may send a timeout of 0. Ottla writes to disk before it
+/// responds.
 pub fn write_timeout(timeout_ms: i32) -> Duration {
     millis(timeout_ms).max(LOCAL_WRITE)
 }
 
-/// Milliseconds of a request field as a duration; negative counts as zero.
+/// Converts a request field in milliseconds to a duration. Negative values become zero.
 pub fn millis(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
-/// The outcome of a change of the metadata, or `RequestTimedOut` after `timeout_ms`. Waits until this broker has acted
-/// on the change, so that a client which asked here finds its new topic hosted.
+/// The outcome of a metadata change, or `RequestTimedOut` after `timeout_ms`. Waits until this broker has applied the
+/// change, so that a client that sent its request here finds its new topic hosted.
 pub async fn within<T>(
     env: &Env,
     metadata: &Metadata,

@@ -1,7 +1,7 @@
-//! The cluster as one listener shows it: brokers with an address there, leaders that can be reached through it.
+//! The cluster as seen through one listener: the brokers with an address on it, and the leaders reachable through it.
 //!
-//! Invariants: pure but for the draw in [`any_live_broker`]. A client must only ever see addresses of the listener it
-//! uses, so every function takes the listener's name; a broker without it is invisible there.
+//! Invariants: pure except for the random choice in [`any_live_broker`]. A client must only ever see addresses of the
+//! listener it uses, so every function takes the listener's name; a broker without that listener is invisible.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ pub fn brokers<'a>(image: &'a ClusterImage, listener: &str) -> Vec<(&'a Arc<Brok
     image.brokers.iter().filter_map(on_listener).collect()
 }
 
-/// Some unfenced broker, drawn anew each time so that requests meant for the controller spread over the cluster: every
-/// broker accepts them (`MetadataCache.getRandomAliveBrokerId`).
+/// A random unfenced broker, chosen again on each call so that requests meant for the controller are spread over the
+/// cluster: every broker accepts them (`MetadataCache.getRandomAliveBrokerId`).
 pub fn any_live_broker(image: &ClusterImage, env: &Env) -> Option<BrokerId> {
     let live: Vec<BrokerId> = image.brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id).collect();
     live.get(env.random_below(live.len() as u64) as usize).copied()
@@ -51,8 +51,8 @@ pub fn is_reachable(image: &ClusterImage, id: BrokerId, listener: &str) -> bool 
     broker.is_some_and(|broker| !broker.fenced && endpoint(broker, listener).is_some())
 }
 
-/// The replicas of `partition` that cannot be reached through `listener` or lie in a directory that is offline, in
-/// assignment order (`KRaftMetadataCache.isReplicaOffline`).
+/// The replicas of `partition` that are unreachable through `listener` or are in an offline directory, in assignment
+/// order (`KRaftMetadataCache.isReplicaOffline`).
 pub fn offline_replicas(image: &ClusterImage, partition: &PartitionRegistration, listener: &str) -> Vec<BrokerId> {
     let has_disk = |id: BrokerId| {
         let broker = image.brokers.by_id(id);

@@ -1,13 +1,13 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers what a client fetches, so that a request names changes
-//! only.
+//! Incremental fetch sessions (KIP-227): the broker remembers what a client fetches, so that a request lists only the
+//! changes.
 //!
-//! A round visits only the *listed* partitions of a session: those that a request names, those with news, and those
-//! that were not idle at their last visit.
+//! A round visits only the *listed* partitions of a session: those that a request names, those that have changed, and
+//! those that were not idle at their last visit.
 //!
-//! Invariants: there are at most `slots_max` sessions. A session's epoch goes up by one with each request, so a
-//! duplicate or lost request is noticed. A partition that returned data moves behind the others, so none starves. A
-//! partition leaves the list only with a response, and only if it was watched before it was read. Nothing that grows
-//! with a session happens under the mutex of the cache.
+//! Invariants: there are at most `slots_max` sessions. A session's epoch increases by one with each request, so a
+//! duplicate or lost request is detected. A partition that returned data moves behind the others, so none starves. A
+//! partition leaves the list only with a response, and only if it was watched before it was read. No work proportional
+//! to the size of a session is done under the cache's mutex.
 
 mod rounds;
 
@@ -24,9 +24,9 @@ use ottla_base::ids::Offset;
 use ottla_base::sabotage;
 use ottla_partitions::{ChangeWatch, ChangedPartitions, PartitionFetch, Read, private_fields};
 
-/// Epoch of a request that ends its session and wants none.
+/// The epoch of a request that closes its session and does not create a new one.
 const EPOCH_FINAL: i32 = -1;
-/// Epoch of a request that wants a new session.
+/// The epoch of a request that creates a new session.
 const EPOCH_INITIAL: i32 = 0;
 /// Idle time after which another client may take a session's slot, in milliseconds
 /// (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
@@ -44,10 +44,10 @@ pub struct FetchKey {
 struct CachedPartition {
     key: FetchKey,
     wanted: PartitionFetch,
-    /// The high watermark and the log start that the client knows. `None` before the first response, and after one at
-    /// which clients ignore them: an error, for example.
+    /// The high watermark and the log start offset that the client knows. `None` before the first response, and after a
+    /// response in which clients ignore them, such as an error.
     known: Option<(Offset, Offset)>,
-    /// Puts the partition's place on the session's list of news.
+    /// Adds the partition's position to the session's change list when the partition changes.
     watch: Option<Arc<ChangeWatch>>,
 }
 
@@ -67,9 +67,9 @@ pub struct FetchSession {
     order: BTreeMap<u64, CachedPartition>,
     places: HashMap<FetchKey, u64>,
     next_place: u64,
-    /// The places of the partitions that the next round visits.
+    /// The positions of the partitions that the next round visits.
     listed: BTreeSet<u64>,
-    /// The reader of the last request, and the news for it.
+    /// The reader of the last request, and its change list.
     news: Option<(FetchReader, Arc<ChangedPartitions>)>,
 }
 
@@ -134,8 +134,8 @@ impl FetchSession {
         Ok(())
     }
 
-    /// Remembers what a response says of `key`. True if an incremental response must contain it. A partition with
-    /// records moves to the end of the order.
+    /// Records what a response reports for `key`. Returns true if an incremental response must include it. A partition
+    /// with records moves to the end of the order.
     fn update(&mut self, key: &FetchKey, read: &Result<Read, ErrorCode>, is_deferred: bool) -> bool {
         let Some(&place) = self.places.get(key) else { return true };
         let Some(cached) = self.order.get_mut(&place) else { return true };
@@ -158,12 +158,12 @@ impl FetchSession {
     }
 }
 
-/// A request as far as sessions are concerned.
+/// The session-related parts of a fetch request.
 pub struct SessionRequest {
     pub session_id: i32,
     pub session_epoch: i32,
     pub uses_topic_ids: bool,
-    /// The request is that of a follower, not of a consumer: its session is worth more.
+    /// True if the request is from a follower, whose sessions take priority over those of consumers.
     pub is_follower: bool,
     pub wanted: Vec<(FetchKey, PartitionFetch)>,
     pub forgotten: Vec<FetchKey>,
@@ -173,7 +173,7 @@ pub struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Reads a request of this version, which `is_follower` or not.
+    /// Parses a request of this version. `is_follower` is true if a follower sent it.
     pub fn read(request: &FetchRequest, version: i16, is_follower: bool, (now_ms, random): (u64, u64)) -> Self {
         let key = |topic: &str, topic_id, partition| FetchKey { topic: Arc::from(topic), topic_id, partition };
         let mut durable_ends = private_fields::durable_ends(request).filter(|_| is_follower);
@@ -224,7 +224,7 @@ impl FetchSessions {
         FetchSessions { slots_max, slots: Mutex::default() }
     }
 
-    /// Sessions now, and partitions in them: two of Kafka's metrics.
+    /// The number of sessions and of the partitions in them, for two of Kafka's metrics.
     pub fn counts(&self) -> (usize, usize) {
         let slots = self.slots.lock();
         (slots.len(), slots.values().map(|slot| slot.partitions).sum())
@@ -266,7 +266,7 @@ impl FetchSessions {
         FetchPlan::in_session(&shared, &session, false, request.wanted)
     }
 
-    /// Gives a new session a slot, if it gets one, and returns its id.
+    /// Gives a new session a slot and returns its ID; `None` if it gets no slot.
     fn add(&self, session: &Arc<Mutex<FetchSession>>, request: &SessionRequest) -> Option<i32> {
         let is_follower = request.is_follower;
         let partitions = request.wanted.len();
@@ -308,9 +308,10 @@ impl FetchSessions {
     }
 }
 
-/// Evicts a session to make room for a new one: an idle one, or else the smallest one that is smaller than the new one.
-/// Sessions of followers count as larger than those of consumers. A session that has just been created stays, except
-/// that a follower may evict any consumer. `new_session`: whether it is a follower's, and its partitions.
+/// Evicts a session to free a slot for a new one: an idle session, or else the smallest one that is smaller than the
+/// new one. Follower sessions count as larger than consumer sessions. A recently created session is not evicted, except
+/// that a follower may evict any consumer. `new_session` holds whether the new session is a follower's, and its
+/// partition count.
 fn evict(slots: &mut HashMap<i32, CachedSession>, new_session: (bool, usize), now_ms: u64) -> Option<CachedSession> {
     let (is_follower, _) = new_session;
     let is_past = |since_ms: u64| now_ms.saturating_sub(since_ms) > EVICTABLE_AFTER_MS;

@@ -15,11 +15,11 @@ use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 use ottla_peer::Connector;
 
-/// The parts of a broker below its engines. An engine clones the ones that it needs.
+/// The components of a broker that its engines depend on. Each engine clones the ones that it needs.
 pub struct BrokerHandles {
     pub env: Env,
     pub node: BrokerId,
-    /// The settings in force; swapped when a dynamic one changes.
+    /// The effective configuration, which is swapped when a dynamic setting changes.
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
     pub partitions: Partitions,
@@ -29,8 +29,8 @@ pub struct BrokerHandles {
 }
 
 impl BrokerHandles {
-    /// A client with connections of its own, for requests that this broker sends to others as itself. `client_id` names
-    /// its purpose in their logs.
+    /// A client with its own connections, for requests that this broker sends to other brokers on its own behalf.
+    /// `client_id` identifies its purpose in their logs.
     pub fn client(&self, client_id: &str) -> KafkaClient {
         let config = self.config.load();
         let listener = config.inter_broker_listener();

@@ -1,4 +1,4 @@
-//! Routes between brokers: leaders, coordinators and addresses as the broker's own metadata image has them.
+//! Routing between brokers: leaders, coordinators and addresses according to the broker's own metadata image.
 //!
 //! Invariants: nothing is cached and no request is sent. Addresses are those of the inter-broker listener.
 
@@ -11,7 +11,7 @@ use ottla_base::ids::{BrokerId, PartitionIndex, coordinator_partition, internal_
 use ottla_client::{Address, BrokerAddress, ClientError, CoordinatorType, Destination, Routes};
 use ottla_metadata::{ClusterImage, Metadata};
 
-/// The routes of a client that lives in a broker.
+/// The routes of a client that runs inside a broker.
 pub struct ImageRoutes {
     pub node: BrokerId,
     pub metadata: Metadata,

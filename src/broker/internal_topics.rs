@@ -1,7 +1,7 @@
-//! The topics a broker creates by itself: internal topics, and those whose metadata a client requested.
+//! The topics that a broker creates automatically: internal topics, and those whose metadata a client requested.
 //!
-//! Invariants: one creation of a topic runs at a time ([`crate::topics_in_creation`]). A failed creation is logged
-//! and forgotten: the client that missed the topic repeats its request, and that starts the next attempt
+//! Invariants: only one creation of a given topic runs at a time ([`crate::topics_in_creation`]). A failed creation is
+//! logged and forgotten: the client that needs the topic retries its request, which starts the next attempt
 //! (`DefaultAutoTopicCreationManager`).
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use ottla_config::Config;
 use ottla_metadata::{CreatedTopic, Metadata, MutationQuota, NewTopic};
 use ottla_partitions::Partitions;
 
-/// The outcome for each topic, or the error that refused all of them.
+/// The outcome for each topic, or one error for all of them.
 type CreatedTopics = Result<Vec<Result<CreatedTopic, ApiError>>, ApiError>;
 
 /// The controller's error for each topic that it has rejected, by name.
@@ -39,7 +39,7 @@ pub struct TopicCreator {
 }
 
 impl TopicCreator {
-    /// No creation is under way yet.
+    /// Returns a topic creator with no creation in progress.
     pub fn new(handles: &BrokerHandles) -> TopicCreator {
         TopicCreator {
             env: handles.env.clone(),
@@ -50,15 +50,16 @@ impl TopicCreator {
         }
     }
 
-    /// Makes sure the internal topic `name` exists, creating it if need be, and returns once its partitions are hosted.
-    /// `CoordinatorNotAvailable` if it does not exist after `request.timeout.ms`: clients retry that.
+    /// Ensures that the internal topic `name` exists, creating it if necessary, and returns once its partitions are
+    /// hosted. Fails with `CoordinatorNotAvailable`, which clients retry, if the topic does not exist after
+    /// `request.timeout.ms`.
     pub async fn ensure_internal_topic(&self, name: &str) -> Result<(), ErrorCode> {
         let exists = || self.metadata.image().topics.by_name(name).is_some();
         if exists() {
             return Ok(());
         }
         let Some(claim) = self.in_creation.claim(name) else {
-            // Another request is creating it, and stops waiting within the same time.
+            // Another request is creating the topic, and is bound by the same timeout.
             self.in_creation.released(name).await;
             return if exists() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) };
         };
@@ -68,20 +69,20 @@ impl TopicCreator {
         if exists() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
     }
 
-    /// Starts to create those of `names` that are not being created, as far as `quota` goes, and returns at once. The
-    /// names must be legal.
+    /// Starts creating those of `names` that are not already being created, as far as `quota` allows, and returns
+    /// immediately. The names must be valid.
     pub fn auto_create(self: &Arc<Self>, names: &[&str], quota: MutationQuota, log: AdminLog) {
         start_auto_creation(self, names, quota, log);
     }
 
-    /// Has the controller create topics that the caller has claimed, and waits for `request.timeout.ms` at most.
+    /// Requests that the controller create topics that the caller has claimed, and waits at most `request.timeout.ms`.
     pub(crate) async fn create(&self, topics: Vec<NewTopic>, quota: MutationQuota) -> CreatedTopics {
         let timeout_ms = self.config.load().broker().request_timeout_ms;
         let requested = self.metadata.create_own_topics(topics, quota);
         within(&self.env, &self.metadata, &self.partitions, timeout_ms, requested).await
     }
 
-    /// What `name` looks like when the broker creates it.
+    /// The definition with which the broker creates the topic `name`.
     fn topic_to_create(&self, name: &str) -> NewTopic {
         let config = self.config.load();
         let live = live_brokers(&self.metadata.image());
@@ -94,7 +95,7 @@ impl TopicCreator {
     }
 }
 
-/// As [`TopicCreator::auto_create`], and the receiver gets the failures. `None` if no creation was started.
+/// Like [`TopicCreator::auto_create`], but returns a receiver for the failures. `None` if no creation was started.
 pub fn start_auto_creation(
     creator: &Arc<TopicCreator>,
     names: &[&str],
@@ -126,11 +127,11 @@ fn failed_creations(claims: &[CreationGuard], outcome: &CreatedTopics) -> Failed
     results.filter_map(|(claim, result)| Some((claim.name().to_owned(), result.as_ref().err()?.clone()))).collect()
 }
 
-/// One line, however many topics a client named.
+/// Logs the failures in a single line, however many topics a client named.
 fn log_failures(claims: &[CreationGuard], outcome: CreatedTopics) {
     let results = outcome.unwrap_or_else(|refused| vec![Err(refused); claims.len()]);
     let refused = claims.iter().zip(&results).filter_map(|(claim, result)| Some((claim, result.as_ref().err()?)));
-    // Another broker may have been faster; then the topic is there, which is all we wanted.
+    // Another broker may have created the topic first, which is not a failure.
     let mut failed = refused.filter(|(_, refused)| refused.code != ErrorCode::TopicAlreadyExists);
     if let Some((claim, refused)) = failed.next() {
         let others = failed.count();
@@ -156,7 +157,7 @@ fn transaction_state(config: &Config, live: usize) -> NewTopic {
     let settings = config.broker();
     let is_set = config.is_set("transaction.state.log.replication.factor");
     let factor = replication_factor(settings.transaction_state_log_replication_factor, is_set, live);
-    // The default wants two in-sync replicas; a topic with fewer replicas could take no record then.
+    // The default requires two in-sync replicas, so a topic with fewer replicas could accept no records.
     let is_min_set = config.is_set("transaction.state.log.min.isr");
     let min_isr = settings.transaction_state_log_min_isr;
     let min_isr = if is_min_set { min_isr } else { min_isr.min(i32::from(factor)) };
@@ -189,19 +190,19 @@ fn share_group_state(config: &Config, live: usize) -> NewTopic {
     new_topic(SHARE_GROUP_STATE, settings.share_coordinator_state_topic_num_partitions, factor, &configs)
 }
 
-/// A topic that a client asked for by its name: of the shape that this broker's operator set, and where nothing is set,
-/// of the controller's choosing, for which -1 stands (KAFKA-19655).
+/// An automatically created topic. It uses the partition count and replication factor configured on this broker. Where
+/// they are not set, -1 lets the controller choose (KAFKA-19655).
 fn ordinary(config: &Config, name: &str) -> NewTopic {
     let settings = config.broker();
     let partitions = if config.is_set("num.partitions") { settings.num_partitions } else { -1 };
     let is_factor_set = config.is_set("default.replication.factor");
-    // No factor that a cluster can have is beyond an i16.
+    // No achievable replication factor exceeds an i16.
     let factor = i16::try_from(settings.default_replication_factor).unwrap_or(i16::MAX);
     new_topic(name, partitions, if is_factor_set { factor } else { -1 }, &[])
 }
 
-/// The replication factor of an internal topic. The default wants three brokers; a smaller cluster whose operator said
-/// nothing gets one replica on each broker instead of no topic. What the operator did say is taken literally.
+/// The replication factor of an internal topic. The default requires three brokers. If the operator has not set a
+/// value, a smaller cluster gets one replica on each broker rather than no topic. An explicit value is used as is.
 fn replication_factor(wanted: i16, is_set: bool, live: usize) -> i16 {
     let possible = i16::try_from(live.max(1)).unwrap_or(i16::MAX);
     if is_set { wanted } else { wanted.min(possible) }

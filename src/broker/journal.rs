@@ -1,7 +1,8 @@
-//! The journal of a shard: one hosted partition of an internal topic, during one leadership.
+//! The journal of a shard: one hosted partition of an internal topic, during one leader epoch.
 //!
-//! Invariant: once the partition is led in another epoch, or not at all, nothing is appended or read through this
-//! journal. Pending appends then count as committed only if this broker has led the partition without a break.
+//! Invariant: once this broker leads the partition in another epoch, or no longer leads it, nothing is appended or read
+//! through this journal. Pending appends then count as committed only if this broker has led the partition without
+//! interruption.
 
 use std::sync::Arc;
 
@@ -29,7 +30,8 @@ impl PartitionJournal {
 
 impl Journal for PartitionJournal {
     fn append(&self, batch: Bytes, verified: Verified) -> Result<Offset, ErrorCode> {
-        // As for acks=all: while it could not be committed it is refused, and nothing comes to wait for it.
+        // As with acks=all, the append is rejected while it could not be committed, so that nothing ends up waiting for
+        // it.
         let appended = self.partition.append_verified(batch, Origin::Coordinator(self.epoch), Acks::All, verified);
         appended.map(|appended| appended.end_offset).map_err(|refused| refused.code)
     }

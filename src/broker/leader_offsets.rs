@@ -1,9 +1,9 @@
-//! High watermarks of partitions that this broker does not host, requested from their leaders: the coordinator of a
-//! group needs them for the metric of the group's lag.
+//! High watermarks of partitions that this broker does not host, requested from their leaders. A group's coordinator
+//! needs them for the group's lag metric.
 //!
-//! Invariants: at most one request to a leader at a time, about `PARTITIONS_MAX` partitions in all. A caller waits
-//! for `TIMEOUT` at most; responses that arrive later serve the next caller. Values older than `KNOWN_FOR` are
-//! dropped.
+//! Invariants: at most one request to each leader is in flight, and a refresh covers at most `PARTITIONS_MAX`
+//! partitions. A caller waits at most `TIMEOUT`; responses that arrive later serve the next caller. Values older than
+//! `KNOWN_FOR` are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,10 +28,10 @@ const CONSUMER: i32 = -1;
 
 const PARTITIONS_MAX: usize = 20_000;
 
-/// Timeout of a caller.
+/// How long a caller waits.
 const TIMEOUT: Duration = Duration::from_millis(250);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Younger values are not requested again.
+/// Values more recent than this are not requested again.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 const KNOWN_FOR: Duration = Duration::from_secs(60);
 
@@ -149,7 +149,7 @@ fn by_leader<'a>(
     asks
 }
 
-/// The request of a consumer for the ends of partitions.
+/// A consumer's ListOffsets request for the latest offsets of these partitions.
 fn request(requested: &RequestedPartitions) -> ListOffsetsRequest {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
     for (name, index) in requested.keys() {

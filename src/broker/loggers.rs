@@ -1,10 +1,10 @@
-//! The loggers of this broker (resource BROKER_LOGGER, KIP-412): Kafka's names, their levels, and the resulting filter
-//! of the process's log.
+//! The loggers of this broker (resource BROKER_LOGGER, KIP-412): Kafka's logger names, their levels, and the resulting
+//! log filter of the process.
 //!
-//! A logger without a level has that of its nearest ancestor by name, at last of `root`. Levels last as long as the
-//! process, as in Kafka. FATAL lets errors through, the highest level there is.
+//! A logger without a level inherits that of its nearest ancestor by name, and ultimately of `root`. Levels last until
+//! the process exits, as in Kafka. FATAL maps to the error level, which is the highest available.
 //!
-//! Invariant: `LOGGERS` is the only list; each row but `root` and `kafka` is one part of the program.
+//! Invariant: `LOGGERS` is the only list of loggers; each row except `root` and `kafka` is one component of Ottla.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -17,7 +17,8 @@ use ottla_base::error::{ApiError, ErrorCode};
 
 const ROOT: &str = "root";
 
-/// Kafka's name for the part, and the public path of our modules. `cli/logging.rs` finds the crates behind a path.
+/// Kafka's logger name for each component, and the public path of our modules. `cli/logging.rs` maps a path to its
+/// crates.
 const LOGGERS: &[(&str, &str)] = &[
     (ROOT, ""),
     ("kafka", "ottla"),
@@ -39,7 +40,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ("state.change.logger", "ottla::partitions::reconciler"),
 ];
 
-/// Levels with the words of our filter. OFF can be in the filter and cannot be set (`LogLevelConfig`).
+/// Kafka's levels with their names in our filter. OFF can appear in the filter, but cannot be set (`LogLevelConfig`).
 const LEVELS: &[(&str, &str)] = &[
     ("DEBUG", "debug"),
     ("ERROR", "error"),
@@ -54,7 +55,7 @@ const OFF: &str = "OFF";
 
 type LogLevel = &'static str;
 
-/// Puts a filter into effect; it is in the form of `OTTLA_LOG`.
+/// Applies a filter, which has the syntax of `OTTLA_LOG`.
 pub type ApplyFilter = Box<dyn Fn(&str) + Send>;
 
 /// The loggers with their levels.
@@ -63,9 +64,9 @@ pub struct Loggers(Mutex<LoggerState>);
 
 #[derive(Default)]
 struct LoggerState {
-    /// What the process was started with.
+    /// The filter that the process was started with.
     base: String,
-    /// Levels given since, and `None` where one was taken away.
+    /// The levels set since startup, with `None` where a level was unset.
     changed: BTreeMap<LogLevel, Option<LogLevel>>,
     apply: Option<ApplyFilter>,
 }
@@ -84,8 +85,8 @@ impl Loggers {
         LOGGERS.iter().map(|(name, _)| (*name, state.level(name))).collect()
     }
 
-    /// Sets and unsets levels: all of them, or none. With `validate` it only says what would happen. The errors are
-    /// Kafka's (`RuntimeLoggerManager`).
+    /// Sets and unsets levels, all or nothing. With `validate`, it only checks the changes. The errors are Kafka's
+    /// (`RuntimeLoggerManager`).
     pub fn alter(&self, changes: &[AlterableConfig], validate: bool) -> Result<(), ApiError> {
         let checked: Vec<(&'static str, Option<LogLevel>)> = changes.iter().map(check).collect::<Result<_, _>>()?;
         if validate {
@@ -145,7 +146,7 @@ fn check(change: &AlterableConfig) -> Result<(&'static str, Option<LogLevel>), A
 }
 
 impl LoggerState {
-    /// The level in force.
+    /// The effective level of a logger.
     fn level(&self, name: &str) -> LogLevel {
         let mut at = Some(name);
         while let Some(name) = at {
@@ -176,7 +177,7 @@ impl LoggerState {
         found.next().map(|(level, _)| *level)
     }
 
-    /// What was there at the start, and behind it, so that it counts, the level of every logger.
+    /// The startup filter, followed by the level of every logger, so that those levels take precedence.
     fn filter(&self) -> String {
         let mut filter = self.base.clone();
         for (name, target) in LOGGERS {

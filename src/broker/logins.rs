@@ -13,7 +13,7 @@ use ottla_security::listeners::{SecuritySettings, kerberos_acceptor};
 
 /// The shortest time between two warnings about nodes that are not authorized.
 const REFUSED_NODES_PERIOD: Duration = Duration::from_secs(60);
-/// Per second.
+/// The maximum number of authentication failures logged per second.
 const FAILURES_LOGGED_MAX: i32 = 100;
 
 /// The state that all authentications on a broker share.
@@ -47,16 +47,16 @@ impl LoginState {
     }
 }
 
-/// Connections whose login by SASL failed, by listener.
+/// The number of connections whose SASL authentication failed, by listener.
 pub struct FailedLogins(BTreeMap<String, AtomicU64>, AuditLimit);
 
-/// The rate limit of the log lines about failed logins.
+/// The rate limit for log lines about authentication failures.
 pub fn failed_login_lines(failures: &FailedLogins) -> &AuditLimit {
     &failures.1
 }
 
 impl FailedLogins {
-    /// No failure yet on these listeners.
+    /// Creates zeroed counters for these listeners.
     pub fn new<'a>(listeners: impl Iterator<Item = &'a String>) -> FailedLogins {
         let counts = listeners.map(|listener| (listener.clone(), AtomicU64::new(0)));
         FailedLogins(counts.collect(), AuditLimit::new(FAILURES_LOGGED_MAX))
@@ -75,7 +75,7 @@ impl FailedLogins {
     }
 }
 
-/// Draws a random key for [`LoginState::fake_salt_key`].
+/// Generates a random key for [`LoginState::fake_salt_key`].
 pub fn fake_salt_key(env: &Env) -> Secret {
     Secret((0..4).flat_map(|_| env.random_u64().to_be_bytes()).collect())
 }

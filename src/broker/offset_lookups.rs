@@ -1,13 +1,14 @@
-//! Offsets by timestamp: what ListOffsets asks of one partition, special timestamps included.
+//! Offset lookup by timestamp in one partition, for ListOffsets, including the special timestamps.
 //!
-//! Invariant: no answer lies at or beyond what the caller may fetch, and none is given while a new leader does not know
-//! yet what the old one committed: its high watermark may still be below offsets that consumers have seen (KIP-207).
+//! Invariant: no result is at or beyond the end of what the caller may fetch. No result is returned while a new leader
+//! does not yet know what the old one committed, because its high watermark may still be below offsets that consumers
+//! have seen (KIP-207).
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_partitions::{Isolation, OffsetReader, Partition};
 
-/// Timestamps with a meaning of their own (`ListOffsetsRequest`).
+/// Timestamps with a special meaning (`ListOffsetsRequest`).
 pub mod special {
     /// The end of what the caller may fetch.
     pub const LATEST: i64 = -1;
@@ -40,7 +41,7 @@ pub struct Located {
     pub epoch: LeaderEpoch,
 }
 
-/// True if requests of `version` know `timestamp`.
+/// True if requests of `version` support `timestamp`.
 pub fn is_known(timestamp: i64, version: i16) -> bool {
     let since = match timestamp {
         0.. => 0,

@@ -1,7 +1,7 @@
 //! The identity of a client, from the authentication of its connection (`KafkaPrincipal`).
 //!
-//! A broker that forwards a request sends the principal along, as the bytes of `DefaultKafkaPrincipalBuilder`. Its
-//! groups are a tagged field there, which Kafka and older releases step over. Roles do not travel: every node has them.
+//! A broker that forwards a request includes the principal, serialized as by `DefaultKafkaPrincipalBuilder`. Its groups
+//! are in a tagged field, which Kafka and older releases skip. Roles are not sent, because every node has them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use ottla_security::bearer::TokenHolder;
 use ottla_security::roles::{GROUP, USER, role_of};
 use ottla_wire::primitives::{Cursor, put_length, put_string_length, put_unsigned_varint};
 
-/// The version of the bytes (`DefaultPrincipalData`).
+/// The version of the serialized form (`DefaultPrincipalData`).
 const VERSION: i16 = 0;
 
-/// The tagged field with the groups, far from the tags that Kafka gives.
+/// The tag of the field with the groups, far from the tags that Kafka assigns.
 const GROUPS_TAG: u32 = 0x6f74_6d00;
 
 const SERVICE: &str = "OttlaService";
@@ -24,12 +24,12 @@ const SERVICE: &str = "OttlaService";
 /// A type and a name, such as `User:alice`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Principal {
-    /// `User`, unless a plugin of Kafka's made it.
+    /// `User`, unless a Kafka plugin created the principal.
     pub principal_type: Arc<str>,
     pub name: Arc<str>,
-    /// True if the client has logged in with a delegation token of this principal.
+    /// True if the client authenticated with a delegation token of this principal.
     pub is_by_token: bool,
-    /// What the token of an identity provider has named; sorted, each once.
+    /// The groups named in an identity provider's token, sorted and deduplicated.
     groups: Arc<[String]>,
 }
 
@@ -39,8 +39,8 @@ impl Principal {
         Principal::user("ANONYMOUS")
     }
 
-    /// A service of the broker that acts for itself, such as the schema registry on its topic. It is allowed
-    /// everything. No login gives this type, and a token that names it is not it.
+    /// A broker service that acts on its own behalf, such as the schema registry on its topic. It has all permissions.
+    /// No authentication yields this principal type, and a token that names it does not count as a service.
     pub fn of_service(name: &str) -> Principal {
         Principal::new(SERVICE, name)
     }
@@ -100,13 +100,14 @@ impl Principal {
         }
     }
 
-    /// The owner of a delegation token, written `Type:name`, for a client that has logged in with it.
+    /// The principal of a client that authenticated with a delegation token. `owner` is the token's owner, written
+    /// `Type:name`.
     pub fn by_token(owner: &str) -> Principal {
         let (principal_type, name) = owner.split_once(':').unwrap_or((USER, owner));
         Principal { is_by_token: true, ..Principal::new(principal_type, name) }
     }
 
-    /// The principal as a broker sends it to the controller.
+    /// Serializes the principal for a request that a broker sends to the controller.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_i16(VERSION);
@@ -125,7 +126,7 @@ impl Principal {
         out.freeze()
     }
 
-    /// The principal that `bytes` say; `None` if they are not one.
+    /// Deserializes a principal; `None` if `bytes` are invalid.
     pub fn decode(bytes: &[u8]) -> Option<Principal> {
         let mut cursor = Cursor::new(bytes);
         if cursor.i16().ok()? != VERSION {
@@ -162,7 +163,8 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Whose share of a limited resource a principal uses. Empty without authentication, where all clients are one.
+/// The owner to which a principal's use of a limited resource is charged. Empty without authentication, where all
+/// clients count as one.
 pub fn owner_of(principal: &Principal) -> String {
     if *principal.name == *"ANONYMOUS" || principal.is_service() { String::new() } else { principal.to_string() }
 }

@@ -1,8 +1,8 @@
-//! Producer ids for idempotent producers, handed out of blocks that the metadata quorum reserves (KIP-730).
+//! Producer IDs for idempotent producers, allocated from blocks that the metadata quorum reserves (KIP-730).
 //!
-//! Invariants: an id is handed out once in the life of the cluster. No lock is held while a block is asked for: callers
-//! that meet an empty block each ask for one, one of the blocks is kept and the rest of the others is lost. Ids have
-//! 63 bits, so losing some costs nothing.
+//! Invariants: an ID is allocated only once in the life of the cluster. No lock is held while a block is requested:
+//! each caller that finds the block empty requests a new one, one of those blocks is kept, and the unused IDs of the
+//! others are lost. IDs have 63 bits, so losing some is harmless.
 
 use std::ops::Range;
 use std::sync::Arc;

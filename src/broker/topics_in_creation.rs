@@ -1,7 +1,7 @@
 //! Topics whose creation this broker has requested from the controller, until they exist.
 //!
-//! Invariants: a topic is asked for once at a time, however many clients miss it. A guard ends the creation when it is
-//! dropped, so that a cancelled or panicking one never blocks the next.
+//! Invariants: only one creation request for a topic is in flight, however many clients need it. A guard ends the
+//! creation when it is dropped, so that a cancelled or panicking creation never blocks the next.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use ottla_base::ids::TopicName;
 
-/// The names being created. Cheap to clone: clones are one set.
+/// The names of the topics being created. Cheap to clone: clones share the same set.
 #[derive(Clone, Default)]
 pub struct TopicsInCreation(Arc<CreationState>);
 
@@ -21,14 +21,14 @@ struct CreationState {
     released: Notify,
 }
 
-/// The right to create one topic.
+/// The exclusive claim to create one topic.
 pub struct CreationGuard {
     topics: TopicsInCreation,
     name: TopicName,
 }
 
 impl TopicsInCreation {
-    /// The right to create `name`, unless it is being created already.
+    /// Claims the creation of `name`; `None` if it is already being created.
     pub fn claim(&self, name: &str) -> Option<CreationGuard> {
         let name = TopicName::from(name);
         let claimed = self.0.names.lock().insert(Arc::clone(&name));
@@ -38,7 +38,7 @@ impl TopicsInCreation {
     /// Waits until `name` is not being created.
     pub async fn released(&self, name: &str) {
         loop {
-            // Made before the look at the set: a release in between wakes it all the same.
+            // Create this before checking the set, so that a release in between still wakes it.
             let released = self.0.released.notified();
             if !self.0.names.lock().contains(name) {
                 return;

@@ -1,4 +1,4 @@
-//! Strings in the form of the protocol crate.
+//! Converts strings to the types of the protocol crate.
 
 use kafka_protocol::messages::TopicName as WireTopicName;
 

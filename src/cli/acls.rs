@@ -187,7 +187,7 @@ impl AclsArgs {
         if all {
             found.retain(|acl| choice.principal.contains(&acl.rule.principal));
         } else {
-            // Kafka's tool stores a host as it was typed.
+            // Kafka's tool stores the host exactly as it was typed, so match both that form and the parsed form.
             let typed = choice.host.as_deref().unwrap_or(WILDCARD);
             let named = [choice.acls(typed)?, choice.acls(parse_host(typed).as_deref().unwrap_or(typed))?].concat();
             found.retain(|acl| named.contains(acl));

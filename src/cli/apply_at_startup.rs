@@ -53,7 +53,7 @@ async fn apply(client: &KafkaClient, directory: &Path) -> Result<usize, String> 
     let mut last_failure = String::new();
     loop {
         let failure = match Box::pin(attempt(client, &seed, &created)).await {
-            // Waiting resolves no conflict.
+            // Retrying does not resolve a conflict.
             Ok(PlanSummary { conflicts, .. }) if !conflicts.is_empty() => return Err(conflicts.join(". ")),
             Ok(summary) => return Ok(summary.changes.len()),
             Err(failure) => failure,

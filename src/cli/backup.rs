@@ -75,16 +75,19 @@ impl Backup {
         let measure = || (ottla_offline::stored_bytes(&[&destination]), ottla_offline::stored_bytes(directories));
         match with_progress("backup", measure, || ask(stream, &socket, &order)) {
             Err(why) => {
-                // A broker that was killed could not do this. The error below matters more than one here.
+                // A broker that was killed could not delete its partial backup. A failure here is ignored, because the
+                // error below matters more.
                 if was_unused && !ottla_offline::is_backup(&destination) {
                     let _ = backups::discard(&destination, directories.len());
                 }
                 refuse(&why, 2)
             }
             Ok(AdminResponse::Failed(why)) => refuse(&why, 1),
-            // The broker refuses a folder with a backup in it, so one that was here before is not the new one.
+            // The broker rejects a directory that already contains a backup, so a backup that was here before is not
+            // the new one.
             Ok(AdminResponse::Done { .. }) if was_backup || !ottla_offline::is_backup(&destination) => {
-                // The error below matters more than one here, and a broker of an earlier version rejects the request.
+                // A failure here is ignored: the error below matters more, and a broker of an earlier version rejects
+                // the request.
                 let request = RetractBackup { missing_backup: destination.clone() };
                 let _ = connect(directories).and_then(|(stream, socket)| ask(stream, &socket, &request));
                 refuse(&format!("{}: {ELSEWHERE}", destination.display()), 1)

@@ -1,4 +1,4 @@
-//! `ottla balance`: the plan that makes the brokers even, and one run of it.
+//! `ottla balance`: prints the plan that balances replicas and leaders across the brokers, and runs it once.
 
 use std::process::ExitCode;
 
@@ -122,7 +122,7 @@ impl BalanceArgs {
         self.shared.say("Balancing started");
         let ended = wait_until("balance", client, |report| !report.is_running_once).await;
         ended.map_err(|why| format!("{why}\n{GOES_ON}"))?;
-        // A run that was cancelled has ended like any other, so only the plan of the next tells them apart.
+        // A cancelled run ends just like a completed one, so only the plan for the next run can distinguish them.
         let next = self.plan(client).await?;
         self.shared.print_if_json(&next);
         if next.partitions_left > 0 {

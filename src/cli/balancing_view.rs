@@ -1,6 +1,7 @@
-//! What `ottla drain` and `ottla balance` share: their flags, the plan as tables or JSON, and the wait.
+//! Code shared by `ottla drain` and `ottla balance`: their flags, printing the plan as tables or JSON, and waiting for
+//! completion.
 //!
-//! Invariant: with `--json`, standard output has one line, and the sentences go to standard error.
+//! Invariant: with `--json`, standard output has exactly one line, and human-readable messages go to standard error.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,7 +28,7 @@ const MOVES_SHOWN: usize = 10;
 /// After so long a broker that hangs is left for the next.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-// A doc comment would become the help of the command.
+// Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 pub(super) struct BalancingArgs {
     /// Print the plan without changing anything
@@ -113,7 +114,8 @@ pub(super) async fn wait_until(
     let mut line = ProgressLine::new(command, env.now());
     let last = balancing::follow(client, is_over, |changes| match changes {
         Ok(report) => {
-            // While something moves, the figures of the obstacles change with every report.
+            // While partitions are moving, the numbers in the obstacles change with every report, so they are not
+            // shown.
             let obstacles = report.obstacles.iter().filter(|_| report.partitions_left == 0).map(words::obstacle);
             let notes = words::rest(report).into_iter().chain(obstacles).map(|note| note + ".");
             line.show(env.now(), &words::progress(report), notes.collect());

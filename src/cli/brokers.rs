@@ -1,4 +1,4 @@
-//! `ottla brokers`: the live brokers of a cluster.
+//! `ottla brokers`: lists the live brokers of a cluster.
 
 use std::process::ExitCode;
 

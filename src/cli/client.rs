@@ -1,6 +1,7 @@
-//! How a command that is a client of a cluster is told where the cluster is and how to log in.
+//! Connection options for the client commands: the cluster's address and how to authenticate.
 //!
-//! Invariants: a flag wins over a file, and a file over the default. One file is read, once: it may be a pipe.
+//! Invariants: a flag takes precedence over a file, and a file over the default. Only one file is read, and only once,
+//! because it may be a pipe.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -35,7 +36,8 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 const HEADING: &str = "Connection options";
 
-// The arguments that all clients share. A doc comment would become the help of a command that has none.
+// The arguments shared by all client commands. Not a doc comment, because clap would use it as the help text of a
+// command that has none.
 #[derive(Args, Default)]
 pub(super) struct ClientArgs {
     /// The bootstrap servers to connect to [default: the profile's bootstrap.servers, or localhost:9092]
@@ -125,7 +127,7 @@ impl ClientArgs {
 
 impl ClientProperties {
     fn read(file: Option<&Path>, overrides: &[(String, String)]) -> Result<ClientProperties, String> {
-        // An empty line ends a last line that a backslash continues.
+        // The empty line terminates the file's last line even if that ends in a continuation backslash.
         let mut text = file.map(read_text).transpose()?.unwrap_or_default() + "\n\n";
         text.extend(overrides.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
         let mut properties =
@@ -346,7 +348,7 @@ fn probe_failure(error: ClientError) -> String {
 fn addresses(list: &str) -> Result<Vec<Address>, String> {
     let address = |text: &str| {
         let (host, port) = text.rsplit_once(':').unwrap_or_default();
-        // Some write the protocol before the host, as in advertised.listeners.
+        // Some users write the protocol before the host, as in advertised.listeners.
         let host = host.rsplit_once("://").map_or(host, |(_, host)| host);
         let host = host.trim_matches(['[', ']']).to_owned();
         let port = port.parse().ok().filter(|_| !host.is_empty());

@@ -1,4 +1,4 @@
-//! `ottla clients`: who is connected, with which software, and what it writes and reads.
+//! `ottla clients`: lists the connected clients, their software, and the topics that they produce to and consume from.
 
 use std::net::IpAddr;
 use std::process::ExitCode;

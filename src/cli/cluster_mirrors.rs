@@ -1,4 +1,4 @@
-//! `ottla cluster-mirrors`: its flags, which are those of KIP-1279, and the file with a mirror's settings.
+//! `ottla cluster-mirrors`: its flags, which follow KIP-1279, and the mirror configuration file.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -132,7 +132,7 @@ pub(super) struct ClusterMirrorsArgs {
     client: ClientArgs,
 }
 
-// A doc comment would become the help of the command.
+// Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct MirrorActionArgs {
@@ -238,7 +238,7 @@ impl ClusterMirrorsArgs {
             Ok(choice) => choice,
             Err(why) => return refuse(&why, 2),
         };
-        // Before the runtime, because a provider may run one of its own.
+        // Read the file before starting the runtime, because a config provider may start a runtime of its own.
         let source = match self.mirror_config.as_deref().map(read_source).transpose() {
             Ok(source) => source.unwrap_or_default(),
             Err(why) => return complain(&format!("--mirror-config {why}")),
@@ -330,7 +330,7 @@ fn read_source(file: &Path) -> Result<MirrorSource, String> {
     let files = RefCell::new(BTreeMap::new());
     let java = JavaOptions::of(&environment());
     let record = |path: &str| {
-        // The brokers know no options of this process, so they look for its krb5.conf under the default name.
+        // The brokers do not see this process's options, so they look for its krb5.conf under the default name.
         std::fs::read(if path == DEFAULT_KRB5_CONF { krb5_conf_path(&java) } else { path }).inspect(|bytes| {
             files.borrow_mut().insert(path.to_owned(), bytes.clone());
         })

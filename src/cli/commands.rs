@@ -1,6 +1,7 @@
-//! The table of the commands that are clients of a cluster.
+//! The table of client commands, which connect to a cluster.
 //!
-//! They are a command line of their own, because the broker's flags mean nothing to them, or another thing.
+//! They are parsed as a separate command line, because the broker's flags either do not apply to them or have a
+//! different meaning.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -134,7 +135,7 @@ pub(super) fn run_named(words: &[OsString]) -> Option<ExitCode> {
     let name = words.iter().skip(1).take(2).find(|word| *word != "help")?.to_str()?;
     let tree = with_synonyms(ClientCommand::command());
     let verbs = tree.find_subcommand(name)?;
-    // Scripts rely on Kafka's exit code only for the verbs that have always had it.
+    // Scripts rely on Kafka's exit code only for the subcommands that have always used it.
     let verb = words.iter().skip(2).find_map(|word| verbs.find_subcommand(word)).map(clap::Command::get_name);
     let is_standard = matches!(verb, Some("alter" | "delete-records"));
     let is_kafkas = name.starts_with("kafka-") || ["topics", "api-versions", "cluster-id"].contains(&name);
@@ -144,7 +145,7 @@ pub(super) fn run_named(words: &[OsString]) -> Option<ExitCode> {
             print_line(format!("{KAFKA_VERSION} (ottla {})", super::VERSION));
             return Some(ExitCode::SUCCESS);
         }
-        // The words are not repeated, because they may be part of a password with a space.
+        // The ignored arguments are not printed, because they may be part of a password that contains a space.
         if !found.ignored.is_empty() {
             let ignored = counted(found.ignored.len(), "argument");
             warn(&format!("ignoring {ignored} without an option, as Kafka's tool does"));

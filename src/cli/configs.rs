@@ -1,7 +1,7 @@
-//! `ottla configs`: the settings of topics, brokers and groups, and the quotas of clients.
+//! `ottla configs`: shows and changes topic, broker and group settings, and client quotas.
 //!
-//! Invariant: no value that was given is printed again, because it may be a secret. Warnings show only retention limits
-//! and topic names.
+//! Invariant: a value that the user supplied is never echoed, because it may be a secret. Warnings show only retention
+//! limits and topic names.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -202,8 +202,8 @@ impl ConfigsArgs {
     }
 
     async fn alter(&self, client: &KafkaClient, of: &ConfigResource, changes: &[ConfigChange]) -> Result<(), String> {
-        // A broker takes any key, so that a misspelt one would be stored and do nothing. The cluster describes only
-        // what is set for it; any broker has the other keys.
+        // A broker accepts any key, so a misspelled key would be stored and have no effect. Describing the cluster
+        // defaults returns only the keys that are set, so the other keys come from any one broker.
         let mut known = configs_of(client, of).await?;
         let own = known.iter().filter(|config| config.effective.source == of.own_source());
         let own: Vec<String> = own.map(|config| config.effective.name.clone()).collect();
@@ -222,7 +222,7 @@ impl ConfigsArgs {
         }
         let warnings = preview(client, &[PlannedChange::AlterConfigs(of.clone(), changes.to_vec())]).await;
         if !warnings.is_empty() {
-            // The user is not asked about a change that the broker would reject.
+            // Validate first, so that the user is not asked to confirm a change that the broker would reject.
             client.alter_configs(of, changes, true).await?;
             let yes = matches!(
                 self.action,
@@ -290,7 +290,8 @@ impl ConfigsArgs {
 }
 
 impl ConfigOwnerArgs {
-    // clap checks conflicts on one side of a command only, and these flags may stand on both.
+    // clap checks for conflicts only among flags on the same side of a subcommand, and these flags may appear on either
+    // side.
     fn read(&self) -> Result<ConfigOwner, String> {
         let mut quota = QuotaOwner::default();
         let parts = [

@@ -1,4 +1,4 @@
-//! `ottla connect`: the connectors of Kafka Connect, through the brokers' admin API.
+//! `ottla connect`: manages Kafka Connect connectors through the brokers' admin API.
 
 use std::process::ExitCode;
 
@@ -65,7 +65,7 @@ enum ConnectCommand {
     },
 }
 
-// One connector. A doc comment would become the help of the command.
+// Selects one connector. Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 struct ConnectorArgs {
     /// The connector

@@ -1,4 +1,4 @@
-//! `kafka-console-consumer`: Kafka's flags for the engine of `ottla consume`.
+//! `kafka-console-consumer`: the flags of Kafka's tool, on top of the implementation of `ottla consume`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
@@ -217,7 +217,7 @@ impl ConsoleConsumerArgs {
         if self.include.is_some() {
             check_fixed(properties, &[("exclude.internal.topics", "true")])?;
         }
-        // The first word is the default.
+        // The first of the allowed values is the default.
         let choice = |key: &str, words: &[&'static str]| match properties.get(key) {
             None => Ok(words[0]),
             Some(value) => (words.iter().copied().find(|word| word.eq_ignore_ascii_case(value.trim())))

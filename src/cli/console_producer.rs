@@ -1,4 +1,4 @@
-//! `kafka-console-producer`: Kafka's flags for the engine of `ottla produce`.
+//! `kafka-console-producer`: the flags of Kafka's tool, on top of the implementation of `ottla produce`.
 
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
-//! The properties that Kafka's two console tools take: in files, and one by one.
+//! The properties that Kafka's console producer and console consumer accept, from files and from the command line.
 //!
-//! Invariant: a property that would change which records are stored or printed either has that effect or is refused.
+//! Invariant: a property that would change which records are stored or printed either takes effect or is rejected.
 
 use std::collections::BTreeMap;
 use std::path::Path;

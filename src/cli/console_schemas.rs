@@ -1,6 +1,6 @@
 //! The properties of Confluent's `kafka-avro-console-*` tools and of their Protobuf and JSON Schema counterparts.
 //!
-//! Invariant: records have Confluent's JSON, not the readable JSON of `ottla produce` and `ottla consume`.
+//! Invariant: records use Confluent's JSON encoding, not the more readable JSON of `ottla produce` and `ottla consume`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,7 +30,7 @@ impl SchemaProperties<'_> {
         if take_switch(self.0, "preserve.json.field.name", false) {
             warn("preserve.json.field.name is not supported: Protobuf fields are printed with their JSON names");
         }
-        // Confluent's formatter ignores it.
+        // Confluent's formatter ignores this property.
         self.0.remove("value.deserializer");
         let is_printed =
             |name: &str, default| self.0.get(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"));

@@ -1,4 +1,4 @@
-//! `ottla consume`: records become lines.
+//! `ottla consume`: consumes records and prints them as lines.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -146,7 +146,8 @@ pub(super) struct ConsumeArgs {
     client: ClientArgs,
 }
 
-// How a record is printed. A doc comment would become the help of the command.
+// Options that control how a record is printed. Not a doc comment, because clap would use it as the command's help
+// text.
 #[derive(Args)]
 pub(super) struct RecordOutputArgs {
     /// Print each record's timestamp, in UTC.
@@ -235,7 +236,7 @@ impl ConsumeArgs {
             return Err(format!("invalid topic {address}: -b means --from-beginning; to specify a broker, use -B"));
         }
         let client = self.client.connect(env).await?;
-        // A group member needs a connection on which no Fetch request waits.
+        // A group member needs a second connection that is not blocked by a waiting Fetch request.
         let second = if self.group.is_some() { self.client.connect(env).await? } else { client.clone() };
         for topic in self.topics.names() {
             let missing = || format!("topic {topic} does not exist; list topics with `ottla topics`");

@@ -1,6 +1,6 @@
 //! Explains the authorization error of a command that failed.
 //!
-//! Invariant: a broker is asked only after it has denied a request, and it decides what the user may see.
+//! Invariant: a broker is queried only after it has denied a request, and the broker decides what the user may see.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -47,10 +47,11 @@ pub(super) async fn finish(has_failed: bool) {
 impl WatchedClient {
     async fn explanation(&self, denial: &ClientError) -> Vec<String> {
         let found = self.client.env().timeout(LOOKUP_TIMEOUT, self.client.refusals()).await.and_then(Result::ok);
-        // The newest is first.
+        // Refusals are listed newest first.
         match found.iter().flat_map(|found| &found.refusals).find(|row| self.is_about(denial, row)) {
             Some(row) => {
-                // A request for a producer ID names no topic, so the broker's remedy guesses one from earlier requests.
+                // A request for a producer ID names no topic, so the broker's suggested fix guesses the topic from
+                // earlier requests.
                 let is_guess = row.resource_type == "CLUSTER"
                     && row.remedies.iter().flat_map(|it| &it.commands).any(|it| it.contains("--topic"));
                 let remedies = match REQUIRED.get().filter(|_| row.api == "Metadata") {

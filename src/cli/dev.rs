@@ -1,6 +1,6 @@
-//! `ottla dev`: its flags, what it prints, and what ends it.
+//! `ottla dev`: its flags, its output, and the conditions that shut it down.
 //!
-//! Invariant: standard output has the addresses and, except with `--json`, the tour of `--demo`. The log goes to
+//! Invariant: standard output contains the addresses and, except with `--json`, the `--demo` tour. The log goes to
 //! standard error.
 
 use std::cell::Cell;
@@ -149,7 +149,7 @@ impl DevArgs {
         let end_log = logging::start_on_stderr();
         let is_kept = options.data_dir.is_some();
         let end = match end(env, watched) {
-            // Each node would warn that the others are gone.
+            // Stop logging at shutdown. Otherwise, each node would warn that the other nodes are unavailable.
             Ok(end) => {
                 async {
                     end.await;

@@ -1,4 +1,4 @@
-//! `ottla doctor`: what a Kafka broker, any one, serves.
+//! `ottla doctor`: reports which APIs and behavior any Kafka broker supports.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `ottla drain`: brokers give up their replicas and leaderships, and may then leave the cluster.
+//! `ottla drain`: moves all replicas and leaders off brokers, and optionally removes those brokers from the cluster.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `ottla dump`: an offline look into data directories.
+//! `ottla dump`: inspects data directories offline.
 
 use std::io::Write;
 use std::ops::Range;
@@ -77,7 +77,8 @@ impl DumpArgs {
             json: self.json,
         };
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-        // A reader that has seen enough (`| head`) closes the pipe: that is an end, not a failure.
+        // A reader such as `| head` closes the pipe once it has read enough. That is a normal end of output, not a
+        // failure.
         let dumped = self.rings.keys_of(&self.directories, load).and_then(|keys| {
             ottla_offline::dump_with_keys(&request, &keys, &mut |line| writeln!(out, "{line}").is_ok())
         });

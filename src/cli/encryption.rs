@@ -1,4 +1,4 @@
-//! `ottla encryption`: how far topics are encrypted, and the jobs that change their keys.
+//! `ottla encryption`: shows the encryption status of topics, and starts the jobs that change their keys.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -225,7 +225,7 @@ fn needed_root_keys(responses: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
             key.nodes.push(*node);
         }
         for tier in keys.tier_roots.iter().flatten() {
-            // An older release does not report what it has loaded.
+            // An older release does not report which root keys it has loaded.
             let lacks =
                 |keys: &NodeKeys| !keys.loaded_roots.is_empty() && !keys.loaded_roots.contains(&tier.fingerprint);
             let key = needed.entry(&tier.fingerprint).or_default();

@@ -1,4 +1,4 @@
-//! `ottla erase`: the records with certain keys leave every replica and the tier.
+//! `ottla erase`: erases the records with the given keys from every replica and from tiered storage.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -163,7 +163,7 @@ impl EraseArgs {
         }
         let sample = KeySample::of_both_ends(client, topic, warn).await;
         let may_read = sample.is_some();
-        // A keys file may hold the bytes of serialized keys.
+        // A keys file may contain keys that are already serialized.
         let sample = sample.filter(|_| !keys.iter().all(|key| key.starts_with(&[0]))).unwrap_or_default();
         let loader = self.registry.schemas(&self.shared.client, client).await;
         let found = self.registry.key_schemas(loader, client, (topic, &sample)).await;

@@ -1,4 +1,4 @@
-//! `ottla fault`: sends one fault to the port of faults of `ottla dev`, and prints the answer.
+//! `ottla fault`: sends one fault to the fault injection port of `ottla dev`, and prints the response.
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `ottla get`: the newest record of one key.
+//! `ottla get`: prints the newest record with a given key.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! What all of Ottla's own commands have in common: synonyms of verbs, options before the command, and topic names.
+//! Command-line syntax shared by all of Ottla's own commands: subcommand synonyms, options that precede the command,
+//! and topic arguments.
 
 use std::ffi::OsString;
 
@@ -16,7 +17,7 @@ const SYNONYMS: [&[&str]; 6] = [
 /// The options with a value that may precede the command.
 const LEADING_OPTIONS: [&str; 4] = ["--profile", "--command-config", "--bootstrap-server", "-B"];
 
-// One topic. A doc comment would become the help of the command.
+// Selects one topic. Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct TopicArg {
@@ -29,7 +30,7 @@ pub(super) struct TopicArg {
     topic: Option<String>,
 }
 
-// One or more topics.
+// Selects one or more topics.
 #[derive(Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct TopicListArgs {

@@ -1,4 +1,5 @@
-//! What `ottla groups` prints for people. Columns that need Ottla's facts are left out where there are none.
+//! The human-readable output of `ottla groups`. Columns that need Ottla's group diagnostics are omitted if those are
+//! unavailable.
 
 use std::collections::BTreeMap;
 

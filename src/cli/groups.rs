@@ -1,4 +1,4 @@
-//! `ottla groups`: list and describe groups of all four types, move their offsets, delete them.
+//! `ottla groups`: lists, describes and deletes groups of all four types, and resets their offsets.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

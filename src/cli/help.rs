@@ -1,4 +1,4 @@
-//! Both command lines as one: the list in `ottla --help`, and what shells complete.
+//! Merges the broker's and the clients' command lines, for the command list in `ottla --help` and for shell completion.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -52,7 +52,7 @@ pub(super) struct CompletionArgs {
 impl CompletionArgs {
     pub(super) fn run(&self, broker: Command) -> ExitCode {
         let broker = with_synonyms(broker);
-        // The broker's flags are global, and would be offered for clients too.
+        // The broker's flags are global, so the shell would otherwise offer them for client commands too.
         let flags: Vec<Arg> = broker.get_arguments().map(|flag| flag.clone().global(false)).collect();
         let own = listed(&broker).map(|command| command.clone().args(&flags));
         let whole = Command::new("ottla").version(env!("CARGO_PKG_VERSION")).args(&flags).subcommands(own);
@@ -89,7 +89,7 @@ pub(super) fn with_clients(broker: Command) -> Command {
     }
     template += &(heading("Commands that replace Kafka's and Confluent's tools") + &lines(&kafkas));
     template += &(heading("Broker options") + "{options}{after-help}");
-    // What `--help` says about the broker's settings follows its options, so that the commands come first.
+    // The `--help` text about the broker's settings is placed after its options, so that the commands come first.
     let long_about = broker.get_long_about().map(ToString::to_string).unwrap_or_default();
     let details = long_about.split_once("\n\n").map_or("", |(_, details)| details);
     let broker =

@@ -1,7 +1,7 @@
-//! What `ottla erase` and `ottla encryption` share: giving a job, the wait for it, and its receipt.
+//! Code shared by `ottla erase` and `ottla encryption`: starting a job, waiting for it, and reporting its receipt.
 //!
-//! Invariants: a job goes on whether or not the command waits. The exit code is 0 only if all was reached. With
-//! `--json`, standard output has one line.
+//! Invariants: a job continues whether or not the command waits. The exit code is 0 only if the job has completed
+//! everywhere. With `--json`, standard output has exactly one line.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -32,7 +32,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a broker may take to learn of a job that another one has taken.
 const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-// A doc comment would become the help of the command.
+// Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 pub(super) struct JobArgs {
     /// How long to wait for the job, such as 90s or 5m. By default, the command waits until the job has finished on the
@@ -117,7 +117,7 @@ impl JobArgs {
             })?;
             print_error(&format!("Saved the receipt to {shown}."));
         }
-        // They come last, and also reach a terminal when standard output is redirected.
+        // Warnings are printed last, and reach the terminal even when standard output is redirected.
         receipt.warnings.iter().for_each(|warning| warn(warning));
         Ok(receipt)
     }
@@ -165,7 +165,7 @@ pub(super) fn exit_code(receipt: Receipt) -> ExitCode {
 
 /// A mirror has the same topic names and job IDs as its source, so another cluster's receipt may have the usual name.
 fn default_receipt_file(receipt: &Receipt) -> PathBuf {
-    // The names come from the cluster, and must not lead into another folder.
+    // The names come from the cluster, so they must not be able to point into another directory.
     let file =
         |suffix: &str| format!("erasure-{}-{}{suffix}.json", receipt.order.topic, receipt.order.id).replace('/', "_");
     let saved = std::fs::read(file("")).ok().and_then(|bytes| serde_json::from_slice::<Receipt>(&bytes).ok());

@@ -1,6 +1,6 @@
 //! `kafka-acls`, with the flags, the output and the exit codes of Kafka 4.4's tool.
 //!
-//! Where that prints in the order of a hash map, this prints in the order of names. It prints no stack trace.
+//! Where Kafka's tool prints in hash map order, this command sorts by name. It prints no stack traces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;

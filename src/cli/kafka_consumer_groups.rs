@@ -1,7 +1,8 @@
-//! `ottla kafka-consumer-groups`: the flags and the output of Kafka's tool, on the engine of `ottla groups`.
+//! `ottla kafka-consumer-groups`: the flags and the output of Kafka's tool, on top of the implementation of
+//! `ottla groups`.
 //!
-//! Like that tool it exits with 0 after it has printed that a group is missing or busy. Unlike it, it exits with 1 if
-//! the cluster does not answer, or refuses to show or to reset a group.
+//! Like Kafka's tool, it exits with code 0 after reporting that a group is missing or still active. Unlike Kafka's
+//! tool, it exits with code 1 if the cluster does not respond, or rejects a request to describe or reset a group.
 
 use std::collections::BTreeSet;
 use std::io::Write;

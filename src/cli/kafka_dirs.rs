@@ -1,4 +1,4 @@
-//! `ottla import` and `ottla export`: from Apache Kafka's own data directories, and back.
+//! `ottla import` and `ottla export`: convert Apache Kafka's data directories to Ottla's format, and back.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

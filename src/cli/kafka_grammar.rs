@@ -1,7 +1,8 @@
-//! Translates the grammar of JOpt Simple, the parser of most Kafka tools, into that of clap.
+//! Translates the command-line syntax of JOpt Simple, the parser of most Kafka tools, into clap's syntax.
 //!
-//! A long option may have one dash and be abbreviated. A flag may be repeated. An option that requires a value takes
-//! the next word, whatever it is. All other words are ignored, unless one may be the address of the broker.
+//! A long option may have one dash and be abbreviated. A flag may be repeated. An option that requires a value consumes
+//! the next argument, whatever it is. All other arguments are ignored, unless one of them could be the broker's
+//! address.
 
 use std::ffi::{OsStr, OsString};
 
@@ -68,7 +69,7 @@ fn parse(command: &Command, words: &[OsString]) -> KafkaArguments {
         let (name, attached) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
         let Some((argument, long)) = resolve(&command, name) else {
             found.wants_version |= matches!(name, "--version" | "-version");
-            // clap rejects it, or knows it as a short option with an attached value.
+            // clap either rejects this argument or recognizes it as a short option with an attached value.
             found.options.push(word.clone());
             continue;
         };

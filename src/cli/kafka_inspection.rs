@@ -1,7 +1,8 @@
 //! The read-only Kafka tools that readiness checks call: `kafka-log-dirs`, `kafka-get-offsets`, and the `describe`
 //! actions of `kafka-metadata-quorum` and `kafka-features`.
 //!
-//! Invariant: an action that only Kafka's Java tool has fails with its name, before any connection is opened.
+//! Invariant: an action that only Kafka's Java tool supports fails with an error that names it, before any connection
+//! is opened.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -123,7 +124,7 @@ enum FeaturesAction {
     Other(Vec<String>),
 }
 
-// A doc comment would become the help of the command, here and below.
+// This struct and the next have no doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 struct BrokerConnectionArgs {
     /// The bootstrap servers to connect to.

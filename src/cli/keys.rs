@@ -1,4 +1,4 @@
-//! `ottla keys`: the most frequent keys of a topic.
+//! `ottla keys`: shows the most frequent record keys in a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;

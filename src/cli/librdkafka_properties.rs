@@ -1,7 +1,8 @@
-//! Translates the connection properties of librdkafka, as kcat and confluent-kafka read them, to those of Java. Pure.
+//! Translates librdkafka's connection properties, as kcat and confluent-kafka read them, into Java client properties.
+//! Pure.
 //!
-//! Invariants: a Java property in the same file takes precedence. Nothing here makes a connection less secure than the
-//! file says, and a security property that has no effect gets a warning.
+//! Invariants: a Java property in the same file takes precedence. The translation never makes a connection less secure
+//! than the file specifies, and a security property that has no effect causes a warning.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +47,7 @@ pub(super) fn translate(
     read_text: &dyn Fn(&str) -> Result<String, String>,
 ) -> Result<TranslatedProperties, String> {
     let text = text.replace("\r\n", "\n");
-    // librdkafka knows no escapes, so a backslash in a password is just that.
+    // librdkafka has no escape sequences, so a backslash in a password is a literal character.
     let literal = |key: &str| {
         let entry = entries.get(key)?;
         let line = text.split(['\n', '\r']).nth(entry.line - 1).and_then(|line| line.split_once('='));

@@ -1,7 +1,7 @@
-//! The log of the process, and its filter.
+//! Logging setup for the process, including the log filter.
 //!
-//! `OTTLA_LOG` and the table of loggers name targets by their public paths, such as `ottla::storage`. A log line
-//! carries the name of its crate, `ottla_storage`. Either spelling works.
+//! `OTTLA_LOG` and the table of loggers name targets by their public paths, such as `ottla::storage`. A log event's
+//! target is the name of its crate, such as `ottla_storage`. Either spelling works.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -78,8 +78,8 @@ fn escaped(event: &[u8]) -> String {
 /// Starts the log of a broker with the filter in `OTTLA_LOG`, and the count of panics. Returns that filter, how to put
 /// another one in its place, and what to call before the process ends.
 pub(super) fn start() -> (String, ApplyFilter, impl Fn()) {
-    // Its thread never ends, so it must not belong to the broker's `Env`.
-    // A blocked write to `Stdout` would hold a lock that the end of the process needs.
+    // The log queue's thread never exits, so it must not belong to the broker's `Env`. The descriptor is duplicated
+    // because a blocked write to `Stdout` would hold a lock that is needed at process exit.
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
     let queue = output.and_then(|output| LogQueue::start(&Env::real(), output)).ok().inspect(LogQueue::use_for_process);
     let print_panic = std::panic::take_hook();

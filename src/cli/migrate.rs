@@ -1,4 +1,4 @@
-//! `ottla migrate`: the check before a move from another cluster, and the comparison after it.
+//! `ottla migrate`: checks a source cluster before a migration, and compares the two clusters afterwards.
 //!
 //! Invariant: each side has its own client properties, and `OTTLA_PROFILE` applies only if it also selects the target,
 //! so that no credentials are sent to the wrong cluster.

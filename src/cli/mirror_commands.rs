@@ -1,7 +1,7 @@
-//! The commands of `ottla cluster-mirrors`, and what it says before and after each.
+//! The actions of `ottla cluster-mirrors`, and the messages that are printed before and after each.
 //!
-//! Invariant: with `--json`, standard output has one line if the command is carried out, and sentences go to standard
-//! error.
+//! Invariant: with `--json`, standard output has exactly one line if the action completes, and human-readable messages
+//! go to standard error.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -113,7 +113,7 @@ impl MirrorInvocation<'_> {
             return self.done(format!("Mirror {:?} does not exist, so nothing was changed", self.name), &[]);
         };
         mirrors::delete(self.client, self.name).await?;
-        // Nothing else remembers them from now on.
+        // Report the records that the source received after the cutover, because nothing tracks them from now on.
         self.tell_of(mirror, MirrorTrouble::Late);
         self.done(
             format!(
@@ -146,7 +146,7 @@ impl MirrorInvocation<'_> {
             words::losses(&before).iter().for_each(|loss| self.say(loss));
         }
         let topics = self.give(MirrorAction::Stop { topics: self.choice.patterns.clone(), force }).await?;
-        // The answer to a command that was sent twice lacks what the first has stopped.
+        // If the command was sent twice, the response omits the topics that the first request already cut over.
         let topics = topics.into_iter().chain(unstopped(&before)).collect();
         let earlier = before.topics.iter().filter(|topic| topic.state == MirrorState::Stopped);
         let earlier = earlier.map(|topic| topic.name.clone()).collect();
@@ -160,7 +160,8 @@ impl MirrorInvocation<'_> {
         let mut line = ProgressLine::new("stop", env.now());
         let mut reason = None;
         let following = stop.follow(self.client, |progress, waits_for| {
-            // The reasons change with every round, and often only in their offsets.
+            // The reasons change with every poll, often only in their offsets, so digits are ignored when comparing
+            // them.
             let shape = |text: &String| text.replace(|c: char| c.is_ascii_digit(), "");
             let is_new = waits_for.is_some() && waits_for.as_ref().map(shape) != reason.as_ref().map(shape);
             line.show(env.now(), progress, Vec::from_iter(waits_for.clone().filter(|_| is_new)));
@@ -209,7 +210,7 @@ impl MirrorInvocation<'_> {
     async fn set_state(&self, action: MirrorAction, state: MirrorState) -> Result<(), String> {
         let before = self.find().await?;
         let topics = self.give(action).await?;
-        // A stop may have ended since the first look.
+        // A cutover may have completed since the mirror's state was first queried.
         match before.topics.len().saturating_sub(topics.len()) {
             0 => {}
             _ if topics.is_empty() => return Err(IS_FINAL.into()),

@@ -1,6 +1,6 @@
 //! `ottla cluster-mirrors --failback`.
 //!
-//! Invariant: no record is dropped before the file that holds it is on disk.
+//! Invariant: no diverged record is dropped before the file that it was saved to is on disk.
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
@@ -70,7 +70,7 @@ impl MirrorInvocation<'_> {
         if path.symlink_metadata().is_ok() {
             return Err(format!("--save {}: the file already exists; choose another path", path.display()));
         }
-        // An earlier attempt may have left it.
+        // An earlier attempt may have left this file behind.
         let partial = path.with_added_extension("partial");
         let _ = std::fs::remove_file(&partial);
         let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial);

@@ -1,4 +1,4 @@
-//! `ottla cluster-mirrors --list` and `--describe`: mirrors as tables and sentences, or as JSON.
+//! `ottla cluster-mirrors --list` and `--describe`: prints mirrors as tables and text, or as JSON.
 
 use super::output::{print_json, print_table, warn_of_silent};
 use super::print_line;

@@ -1,7 +1,8 @@
-//! The command line: flags become layers of the configuration, errors become one sentence and an exit code.
+//! The command line. Flags are turned into configuration layers, and errors into a one-sentence message and an exit
+//! code.
 //!
-//! Exit codes: 0 clean shutdown, 1 the broker could not start or run, 2 the command line or a setting is wrong. The
-//! tools beside the broker have a file each; where their codes mean more, their `--help` says so.
+//! Exit codes: 0 clean shutdown, 1 the broker could not start or run, 2 invalid command line or setting. Each command
+//! other than the broker has its own file. If its exit codes have additional meanings, its `--help` lists them.
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -195,7 +196,7 @@ pub fn main() -> ExitCode {
 fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     let matches = help::with_clients(Cli::command()).try_get_matches_from(words);
     let name = matches.as_ref().ok().and_then(|matches| matches.subcommand_name());
-    // `Cli` would take the name of a client for no command, which starts the broker.
+    // `Cli` would parse the name of a client command as no command at all, which starts the broker.
     if let Some(name) = name.filter(|name| !Command::has_subcommand(name)) {
         return refuse(&format!("{name} does not accept the broker's flags --config, --override and --data-dir"), 2);
     }

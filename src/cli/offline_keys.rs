@@ -1,4 +1,4 @@
-//! The keys for the commands that read data directories or backups without a broker.
+//! The encryption keys for the commands that read data directories or backups without a running broker.
 
 use std::path::PathBuf;
 

@@ -1,7 +1,7 @@
-//! What commands print and ask: tables, JSON, warnings, and the question before a change.
+//! Command output and prompts: tables, JSON, warnings, and the confirmation prompt before a change.
 //!
-//! Invariants: no text of a client reaches a terminal with a character that the terminal would act on. Output that
-//! could not be written makes the command fail, unless its reader has closed the pipe.
+//! Invariants: text that comes from a client never reaches a terminal with a character that the terminal would
+//! interpret. A failure to write the output makes the command fail, unless the reader has closed the pipe.
 
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
@@ -60,7 +60,7 @@ pub(super) fn warn_of_silent(silent: &[SilentNode]) {
 /// The warnings that a command prints about changes that it has yet to make.
 pub(super) async fn preview(client: &KafkaClient, changes: &[PlannedChange]) -> Vec<ChangeWarning> {
     let mut warnings = change_warnings(client, changes).await;
-    // A permission that only the preview lacks does not explain a later failure of the command.
+    // Discard any authorization error from the preview, because it would not explain a later failure of the command.
     take_denial(client);
     warnings.retain(|warning| warning.kind != WarningKind::ShortensRetention);
     warnings

@@ -1,4 +1,4 @@
-//! A new password: from a file, from a pipe, or typed twice on a terminal that does not show it.
+//! Reads a new password from a file, from a pipe, or from a terminal, where it is typed twice with echo disabled.
 
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `ottla policies`: topic policies, and the existing topics that violate them.
+//! `ottla policies`: manages topic policies, and lists the existing topics that violate them.
 
 use std::process::ExitCode;
 

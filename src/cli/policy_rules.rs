@@ -15,7 +15,7 @@ const EXCLUDE: &str = "exclude";
 const SETTINGS: &str = "settings";
 const PROTECTION: &str = "deletion_protection";
 
-// A doc comment would become the help of the command.
+// Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 pub(super) struct PolicyRuleArgs {
     /// Apply the policy to topics whose whole name matches this Java regular expression, such as 'prod[.].*'; can be

@@ -1,4 +1,4 @@
-//! `ottla produce`: lines become records.
+//! `ottla produce`: reads lines and produces them as records.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};

@@ -1,4 +1,5 @@
-//! Profiles: files of Kafka's client properties in the user's configuration folder, one for each cluster and login.
+//! Profiles: Kafka client properties files in the user's configuration directory, one for each cluster and set of
+//! credentials.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ fn find(name: &str) -> Result<PathBuf, String> {
         .ok_or("cannot locate the profile because HOME is not set; specify its file path instead")?
         .join("ottla/profiles");
     let file = folder.join(format!("{}{ENDING}", name.strip_suffix(ENDING).unwrap_or(name)));
-    // A file that cannot be looked at has a better error when it is read.
+    // If the file's existence cannot be checked, reading it will produce a better error message.
     if file.try_exists().unwrap_or(true) {
         return Ok(file);
     }

@@ -1,7 +1,7 @@
-//! How far a long command is, on stderr.
+//! Progress reporting for long-running commands, on stderr.
 //!
-//! Invariants: no figure is printed for work that ends within [`QUIET`]. A terminal has one line, which is erased at
-//! the end; anything else gets a line every [`LOG_PAUSE`].
+//! Invariants: no progress figures are printed for work that completes within [`QUIET`]. On a terminal, progress uses a
+//! single line, which is erased at the end. Any other output gets a new line every [`LOG_PAUSE`].
 
 use std::io::{IsTerminal, Write};
 use std::sync::mpsc::{self, RecvTimeoutError};

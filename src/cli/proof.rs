@@ -1,6 +1,7 @@
-//! `ottla verify --receipt`: an erasure is proved again, on data directories, backups and the tier.
+//! `ottla verify --receipt`: independently verifies an erasure in data directories, backups and tiered storage.
 //!
-//! Invariant: "proved" and exit code 0 need a batch of the topic that was examined, and no copy known to be unchecked.
+//! Invariant: the result is "proved", with exit code 0, only if at least one batch of the topic was examined and no
+//! copy is known to be unchecked.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! How `consume` and `get` are told the message type of Protobuf data that has no schema ID.
+//! The options of `consume` and `get` that specify the message type of Protobuf data that has no schema ID.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use ottla_tools::records::{BareProtoDecoder, KeyOrValue, SchemaLoader};
 const HEADING: &str = "Protobuf without a schema ID";
 const ALTERNATIVES_LISTED_MAX: usize = 10;
 
-// A doc comment would become the help of the command.
+// Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
 pub(super) struct ProtoChoiceArgs {
     /// Deserialize values with this .proto file. Its imports are searched for in its directory and the ones above it.

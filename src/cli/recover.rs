@@ -1,4 +1,4 @@
-//! `ottla recover`: the way back from a lost quorum.
+//! `ottla recover`: recovers from the loss of the controller quorum.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

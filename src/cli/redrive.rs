@@ -1,4 +1,4 @@
-//! `ottla redrive`: dead letters go back to where they come from.
+//! `ottla redrive`: sends dead-letter records back to their original topics.
 
 use std::process::ExitCode;
 

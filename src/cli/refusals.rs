@@ -1,4 +1,4 @@
-//! `ottla refusals`: what the brokers have refused, why, and what would allow it.
+//! `ottla refusals`: shows the requests that the brokers have rejected, the reason for each, and what would allow it.
 
 use std::process::ExitCode;
 

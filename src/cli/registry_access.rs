@@ -1,8 +1,8 @@
-//! How a command is told where a schema registry is and how to log in.
+//! Connection options for a schema registry: its address and how to authenticate.
 //!
-//! Invariants: a flag wins over the client properties. Credentials in those go only to the registry that they name, or
-//! that belongs to their cluster. An option about TLS is refused with an address that has none. No error shows a
-//! secret.
+//! Invariants: a flag takes precedence over the client properties. Credentials in the client properties are sent only
+//! to the registry that those properties name, or that belongs to their cluster. A TLS option is rejected if the URL
+//! does not use TLS. No error message shows a secret.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -94,7 +94,8 @@ pub(super) struct RegistryAccessArgs {
     pub client: ClientArgs,
 }
 
-// The registry of a command that reads or writes records. A doc comment would become the help of the command.
+// The schema registry option of a command that reads or writes records. Not a doc comment, because clap would use it as
+// the command's help text.
 #[derive(Args)]
 pub(super) struct RecordRegistryArgs {
     /// The schema registry URL [default: the profile's schema.registry.url, or the cluster's built-in registry]
@@ -159,7 +160,7 @@ impl RecordRegistryArgs {
 async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result<Option<RemoteRegistry>, String> {
     let is_encrypted = properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
     let Some((url, cluster_id)) = built_in_registry(client, is_encrypted).await else { return Ok(None) };
-    // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
+    // Do not send the credentials of a TLS profile in cleartext, because the user did not ask for that.
     let mut registry = match is_encrypted && url.starts_with("http:") {
         true => registry_of(client.env(), &url, &BTreeMap::new())?,
         false => registry_by(client.env(), &url, properties)?,
@@ -190,8 +191,9 @@ async fn built_in_registry(client: &KafkaClient, is_encrypted: bool) -> Option<(
         let listener = settings.into_iter().find(|setting| setting.effective.name == "ottla.registry.listener")?;
         let Some(address) = listener.effective.value.as_deref().and_then(HttpAddress::parse) else { continue };
         let scheme = if address.is_encrypted.unwrap_or(is_encrypted) { "https" } else { "http" };
-        // The listener's own host may be a loopback address of another machine. It is needed only if the broker is
-        // reached on loopback, where a registry that is bound to one other address does not listen.
+        // Prefer the broker's host, because the listener's own host may be a loopback address on another machine. The
+        // listener's host is needed only if the broker is reached on loopback, because a registry that is bound to
+        // another specific address does not listen there.
         let ip = |host: &str| host.parse::<IpAddr>().ok();
         let is_elsewhere = ip(&broker.host).is_some_and(|ip| ip.is_loopback())
             && ip(&address.host).is_some_and(|ip| !ip.is_unspecified());
@@ -308,19 +310,19 @@ impl RegistryAccessArgs {
                 warn("--bootstrap-server has no effect, because --url selects the registry");
             }
             let registry = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose();
-            // A mistake about another registry does not concern this command.
+            // A configuration error that concerns another registry does not affect this command.
             return registry.or_else(|why| if self.url.is_some() { Ok(None) } else { Err(why) });
         }
         if !has_brokers && properties.get("bootstrap.servers").is_none() {
             return Ok(None);
         }
-        // What is meant for a remote cluster must not reach a local registry.
+        // Requests that are meant for a remote cluster must not reach a local registry.
         let is_local = properties.bootstrap(&[]).is_ok_and(|all| all.iter().all(|it| is_local_host(&it.host)));
         let falls_back = falls_back && is_local && !has_brokers;
         let why = match self.client.connect(env).await {
             Ok(client) => match discover(&client, properties).await? {
                 Some(registry) => return Ok(Some(registry)),
-                // If the local registry is missing too, that error has the remedy.
+                // If the local registry is missing too, the resulting error includes the remedy.
                 None if falls_back => NO_REGISTRY.to_owned(),
                 None => format!("{NO_REGISTRY}. {ENABLE_REGISTRY}"),
             },

@@ -1,4 +1,4 @@
-//! `ottla restore-cluster`: a cluster comes back from its bucket alone.
+//! `ottla restore-cluster`: restores a cluster from nothing but its tiered storage bucket.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `ottla restore-topic`: one topic from backups into a live cluster.
+//! `ottla restore-topic`: restores one topic from backups into a running cluster.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

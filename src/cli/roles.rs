@@ -1,4 +1,4 @@
-//! `ottla roles`: roles, their rights and their members.
+//! `ottla roles`: manages roles, their permissions and their members.
 
 use std::process::ExitCode;
 

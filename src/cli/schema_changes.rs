@@ -1,4 +1,4 @@
-//! `ottla schemas delete` and `compatibility`, and the references for the imports of a Protobuf file.
+//! `ottla schemas delete` and `compatibility`, and the resolution of a Protobuf file's imports to schema references.
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
-//! `ottla schemas`: list, show, register, check and delete the schemas of any registry.
+//! `ottla schemas`: lists, shows, registers, checks and deletes the schemas of any registry.
 //!
-//! Invariant: no text from a registry reaches the terminal with a character that a terminal would act on.
+//! Invariant: text from a registry never reaches the terminal with a character that the terminal would interpret.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -193,7 +193,7 @@ impl SchemasArgs {
             SchemasAction::Check { draft, against } => {
                 let schema = with_imports(registry, draft.read()?, &draft.file, false).await?;
                 let verdict = registry.check(&draft.subject, &schema, *against).await?;
-                // A misspelt subject takes every schema.
+                // Every schema is compatible with a subject that does not exist, such as a misspelled one.
                 if is_compatible(&verdict) && registry.lacks(&draft.subject).await {
                     print_error(&format!("subject {} has no version to compare with", shown(&draft.subject)));
                 }
@@ -228,7 +228,7 @@ impl DraftArgs {
             }
         };
         let text = if self.file == Path::new("-") { read_input()? } else { read_text(&self.file)? };
-        // A registry takes an empty text for the latest version.
+        // A registry interprets an empty schema as the latest version.
         if text.trim().is_empty() {
             return Err(format!("{} is empty", self.file.display()));
         }

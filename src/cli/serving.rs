@@ -1,4 +1,4 @@
-//! The life of a broker's process: from its start to its exit, or to the restart that rebuilds a damaged index.
+//! The lifecycle of a broker process, from startup to exit, or to the restart that rebuilds a damaged index.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -34,10 +34,10 @@ pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Pa
         flush_log();
         signal_hook::low_level::exit(1);
     }
-    // The last handles of the disks go with the tasks that hold them. A process that ends before RocksDB is closed
-    // takes its statics away under its threads, which then abort.
+    // The last disk handles are dropped with the tasks that hold them. If the process exits before RocksDB is closed,
+    // RocksDB's static objects are destroyed while its threads still use them, and those threads abort.
     runtime.shutdown_timeout(CLOSE_TIMEOUT);
-    // A start that was refused leaves threads behind that still open the other disks.
+    // A failed startup leaves behind threads that are still opening the other disks.
     env.join_threads(CLOSE_TIMEOUT);
     let ended = ended.inspect_err(|reason| {
         if after == AfterStop::Restart {
@@ -93,7 +93,7 @@ async fn run(
 
 /// Replaces this process by a new one of the same program and arguments. Returns only if that fails.
 fn restart() -> std::io::Error {
-    // This fails if the file has been replaced: a restart must not carry out an upgrade that is not due yet.
+    // This fails if the binary has been replaced, because a restart must not perform an upgrade prematurely.
     let program = std::env::current_exe().unwrap_or_default();
     let mut arguments = std::env::args_os();
     Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec()

@@ -1,7 +1,9 @@
-//! SIGTERM and SIGINT: they shut a running broker down in a controlled way, and end any other process at once.
+//! Handling of SIGTERM and SIGINT: they trigger a controlled shutdown of a running broker, and terminate any other
+//! process immediately.
 //!
-//! Process 1 of a container gets only the signals that it has handlers for. They are therefore there from the first
-//! moment, and a start that waits for its quorum or its disks can be stopped like any other program.
+//! PID 1 in a container receives only the signals for which it has handlers. The handlers are therefore installed at
+//! the very start, so that a broker that is still waiting for its quorum or its disks can be stopped like any other
+//! program.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +26,7 @@ impl Signals {
         if is_broker || std::process::id() == 1 {
             for number in [SIGTERM, SIGINT] {
                 let code = if is_broker { 0 } else { 128 + number };
-                // Refused for signals only that no program can handle.
+                // Registration fails only for signals that no program can handle.
                 let _ = flag::register_conditional_shutdown(number, code, Arc::clone(&ends_at_once));
             }
         }

@@ -1,4 +1,4 @@
-//! `ottla skip-damaged`: gives up the records of a partition that no replica can read.
+//! `ottla skip-damaged`: discards a partition's damaged records if no replica can read them.
 
 use std::process::ExitCode;
 

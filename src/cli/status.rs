@@ -1,4 +1,4 @@
-//! `ottla status`: the sentence and the tables of the console's overview.
+//! `ottla status`: prints the same health summary and tables as the console's overview page.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

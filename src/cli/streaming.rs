@@ -1,4 +1,5 @@
-//! What the commands that write and read records share: a clean end at a signal, and an output without a lock.
+//! Code shared by the commands that produce and consume records: graceful shutdown on a signal, and writing to standard
+//! output without its lock.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -69,7 +70,7 @@ pub(super) fn record_output() -> Result<Box<dyn Write + Send>, String> {
 /// Waits until standard output is a pipe that has lost its reader, which `head` is as soon as it has its lines.
 pub(super) async fn output_closed() {
     let pipe = output_file().ok().filter(|file| file.metadata().is_ok_and(|found| found.file_type().is_fifo()));
-    // Unchecked, so that writes to the pipe go on blocking.
+    // Use the unchecked constructor, so that the pipe stays in blocking mode.
     match pipe.map(pipe::Sender::from_file_unchecked) {
         Some(Ok(pipe)) if pipe.ready(Interest::ERROR).await.is_ok() => {}
         _ => std::future::pending().await,

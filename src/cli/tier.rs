@@ -1,4 +1,4 @@
-//! `ottla tier`: maintenance of the tier.
+//! `ottla tier`: tiered storage maintenance.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -66,7 +66,8 @@ impl TierArgs {
                 ),
                 yes,
             )?;
-            // One broker answers throughout, because another may not have heard of the start yet.
+            // Send all requests to the same broker, because another broker may not know yet that the rebuild has
+            // started.
             let brokers = client.metadata(Some(&[])).await?.brokers;
             let node =
                 Destination::Node(BrokerId(brokers.first().ok_or("the cluster has no active broker")?.node_id.0));

@@ -1,4 +1,4 @@
-//! What `ottla status` prints of the tier and of encryption.
+//! The tiered storage and encryption sections of the `ottla status` output.
 
 use std::cmp::Reverse;
 

@@ -157,7 +157,7 @@ impl TopicChange<'_> {
         if warnings.is_empty() {
             return Ok(());
         }
-        // The user is not asked about a topic that the broker would reject.
+        // Validate first, so that the user is not asked to confirm a topic that the broker would reject.
         for plan in plans {
             match self.client.propose_topic(plan, true).await {
                 Err(error) if error.code() != ErrorCode::TopicAlreadyExists => {

@@ -1,4 +1,5 @@
-//! The verbs of `ottla topics`, and those that only read. Sizes are Ottla's facts; with Kafka they are left out.
+//! The subcommands of `ottla topics`, and the implementation of the read-only ones. Sizes come from Ottla's
+//! diagnostics, and are omitted for Kafka brokers.
 
 use std::collections::BTreeMap;
 

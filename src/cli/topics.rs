@@ -1,4 +1,5 @@
-//! `ottla topics`, `api-versions` and `cluster-id`: what health checks and start scripts ask of Kafka's tools.
+//! `ottla topics`, `api-versions` and `cluster-id`: the functions of Kafka's tools that health checks and startup
+//! scripts use.
 
 use std::process::ExitCode;
 use std::time::Duration;

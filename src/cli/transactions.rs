@@ -1,4 +1,4 @@
-//! `ottla transactions`: the open ones with what they hold back, and the abort of one that hangs.
+//! `ottla transactions`: lists open transactions and what they block, and aborts a hanging transaction.
 
 use std::process::ExitCode;
 

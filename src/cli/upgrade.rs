@@ -82,7 +82,7 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
     if status.finalized {
         return Ok(format!("{OTTLA_VERSION} {level} is already finalized."));
     }
-    // An older controller would name only itself.
+    // Check all nodes here, because an older controller would name only itself in its error.
     let nodes = status.nodes.iter().map(|node| (BrokerId(node.id), node.level)).collect();
     let supported = NodeLevels { finalized: status.finalized_level, nodes }.check_nodes(level);
     supported.map_err(|why| format!("cannot finalize {OTTLA_VERSION} {level}: {why}"))?;

@@ -1,4 +1,4 @@
-//! `ottla users`: users with a password of SCRAM, and the rights of any user.
+//! `ottla users`: manages users with SCRAM credentials, and shows any user's permissions.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

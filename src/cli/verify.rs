@@ -1,4 +1,4 @@
-//! `ottla verify`: an offline look at data directories.
+//! `ottla verify`: checks data directories offline.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

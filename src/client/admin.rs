@@ -1,8 +1,8 @@
-//! Administration: of topics here, of the rest in the modules below. Any broker takes the requests of this file, and
-//! forwards to the controller what that decides.
+//! Admin requests: topic operations are in this file, the rest in the submodules. Any broker accepts the requests in
+//! this file and forwards those that the controller must decide.
 //!
-//! A change that had no response is retried like any request, and may then be refused because it was made. A caller
-//! that must tell the two apart uses [`crate::RetryPolicy::NEVER`].
+//! A change that got no response is retried like any other request, and the retry may be rejected because the change
+//! was already applied. A caller that must distinguish the two cases uses [`crate::RetryPolicy::NEVER`].
 
 mod acls;
 mod cluster;
@@ -56,7 +56,7 @@ pub use quotas::{QuotaKind, QuotaOwner, QuotaRates};
 pub use users::{UserChange, UserDescription};
 
 const PARTITIONS_A_PAGE: i32 = 2000;
-/// Of DescribeConfigs and AlterConfigs: the resource is a topic; nothing sets the value.
+/// Codes in DescribeConfigs and AlterConfigs: the topic resource type, and the config source of a default value.
 const TOPIC: i8 = 2;
 const DEFAULT_SOURCE: i8 = 5;
 
@@ -64,28 +64,29 @@ const DEFAULT_SOURCE: i8 = 5;
 #[derive(Clone, Default, Debug)]
 pub struct TopicPlan {
     pub name: String,
-    /// `None`: as many as the cluster's default.
+    /// `None` uses the cluster default.
     pub partitions: Option<i32>,
     pub replicas: Option<i16>,
-    /// The brokers of each partition; empty: the controller chooses.
+    /// The replica brokers of each partition. If empty, the controller chooses them.
     pub assignment: Vec<Vec<i32>>,
     pub settings: Vec<(String, String)>,
 }
 
-/// The size of a new topic. The controller tells it from Kafka 2.4 on, to a client that may see the topic's settings.
+/// The partition and replica counts of a new topic. Since Kafka 2.4, the controller returns them to a client that may
+/// describe the topic's settings.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicSize {
     pub partitions: i32,
     pub replicas: i16,
 }
 
-/// More partitions for a topic.
+/// Partitions to add to a topic.
 #[derive(Clone, Debug)]
 pub struct NewPartitions {
     pub topic: String,
     /// The number of partitions afterwards.
     pub total: i32,
-    /// The brokers of each new partition; `None`: the controller chooses.
+    /// The replica brokers of each new partition. If `None`, the controller chooses them.
     pub assignment: Option<Vec<Vec<i32>>>,
 }
 
@@ -99,7 +100,7 @@ pub struct TopicSetting {
 }
 
 impl KafkaClient {
-    /// The brokers of the cluster and some topics; `None`: all topics. Each topic has an error code of its own.
+    /// Returns the cluster's brokers and the given topics, or all topics for `None`. Each topic has its own error code.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
         let response = self.call(Destination::Any, METADATA_VERSIONS, &metadata_request(topics), Ok).await?;
         if let Some(cache) = &self.cache {
@@ -127,7 +128,7 @@ impl KafkaClient {
         self.propose_topic(plan, false).await.map(drop)
     }
 
-    /// Creates a topic, or only has the controller check that it could. Returns its size, if the controller tells it.
+    /// Creates a topic, or only validates the request. Returns the topic's size if the controller reports it.
     pub async fn propose_topic(&self, plan: &TopicPlan, validate_only: bool) -> Result<Option<TopicSize>, ClientError> {
         let assignment = plan.assignment.iter().zip(0..).map(|(brokers, partition)| {
             CreatableReplicaAssignment::default().with_partition_index(partition).with_broker_ids(ids(brokers))
@@ -144,7 +145,7 @@ impl KafkaClient {
             .with_configs(settings.collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(self.timeout_ms());
         let request = request.with_validate_only(validate_only);
-        // From version 6 on, a client above its quota is refused instead of throttled.
+        // Since version 6, a client over its quota is rejected instead of throttled.
         let created = self.call(Destination::Any, 4..=5, &request, |response| {
             let topic = response.topics.first().ok_or_else(|| Refusal::missing(&plan.name))?;
             Refusal::check_with(topic.error_code, &plan.name, topic.error_message.as_ref())?;
@@ -185,7 +186,7 @@ impl KafkaClient {
         deleted.await
     }
 
-    /// Topics with all their partitions, page by page. Needs Kafka 3.7 or later.
+    /// Describes topics with all their partitions, following pagination. Requires Kafka 3.7 or later.
     pub async fn describe_partitions(
         &self,
         topics: &[String],
@@ -220,7 +221,7 @@ impl KafkaClient {
         }
     }
 
-    /// The settings of each topic, by its name.
+    /// Returns the settings of each topic, keyed by topic name.
     pub async fn topic_settings(&self, topics: &[String]) -> Result<BTreeMap<String, Vec<TopicSetting>>, ClientError> {
         let resource =
             |name: &String| DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text(name));
@@ -241,7 +242,7 @@ impl KafkaClient {
         described.await
     }
 
-    /// Gives a topic these settings and no others.
+    /// Replaces all of a topic's settings with the given ones.
     pub async fn set_topic_settings(
         &self,
         topic: &str,
@@ -262,7 +263,7 @@ impl KafkaClient {
         altered.await
     }
 
-    /// The partitions that are being reassigned, by the name of their topic.
+    /// Returns the ongoing partition reassignments, keyed by topic name.
     pub async fn reassignments(&self) -> Result<BTreeMap<String, Vec<OngoingPartitionReassignment>>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(self.timeout_ms());
         let listed = self.call(Destination::Any, 0..=0, &request, |response| {
@@ -272,7 +273,7 @@ impl KafkaClient {
         listed.await
     }
 
-    /// Makes `start` the log start offset of a partition. This request goes to its leader.
+    /// Sets a partition's log start offset to `start`. The request is sent to the partition leader.
     pub async fn delete_records(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! The calls of a reader that looks around in topics: it never waits for records, and chooses how much it takes.
+//! Calls for browsing topics. They never wait for new records, and the caller chooses how much data to fetch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,15 +18,16 @@ use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::ids::{Offset, PartitionIndex};
 
-/// Of the response of one leader.
+/// The maximum size of one leader's response.
 const RESPONSE_BYTES: i32 = 4 * FETCH_BYTES;
 /// The resource type of a group in DescribeConfigs.
 const GROUP: i8 = 32;
 const GROUPS_A_REQUEST: usize = 1000;
 
 impl KafkaClient {
-    /// What is committed in some partitions, each from an offset and up to a number of bytes, with one request to each
-    /// leader. `None` for an offset that is out of range. Only the first partition of a leader is sure to get a batch.
+    /// Fetches committed data from the given partitions, each from an offset and up to a byte limit, with one request
+    /// per leader. Returns `None` for an offset that is out of range. Only the first partition of each leader is
+    /// guaranteed to get a batch.
     pub async fn fetch_stored(
         &self,
         topic: &str,
@@ -37,8 +38,8 @@ impl KafkaClient {
         fetched.into_iter().map(|(name, result)| (name.partition, result)).collect()
     }
 
-    /// As [`KafkaClient::fetch_stored`], for partitions of any topics, and up to `response_bytes` from each leader. The
-    /// bytes are as the leader has them, also those of the formats v0 and v1.
+    /// Like [`KafkaClient::fetch_stored`], for partitions of any topics, and up to `response_bytes` from each leader.
+    /// The bytes are returned as the leader has them, even in message formats v0 and v1.
     pub async fn fetch_many(
         &self,
         wanted: &BTreeMap<PartitionName, (Offset, i32)>,
@@ -89,8 +90,8 @@ impl KafkaClient {
         }
     }
 
-    /// The topics that share groups name for their dead letters, each with its groups. A group is left out if this
-    /// client may not see its settings.
+    /// Returns the dead-letter topics of share groups, each with the groups that use it. A group is omitted if this
+    /// client may not describe its settings.
     pub async fn dead_letter_topics(&self) -> Result<BTreeMap<String, Vec<String>>, ClientError> {
         let mut groups = self.list_groups().await?;
         let mut topics = BTreeMap::<_, Vec<_>>::new();

@@ -1,4 +1,4 @@
-//! The client itself: finds the broker of a destination, sends a request, reads the response, retries.
+//! The core of the client: resolves a destination to a broker, sends a request, reads the response, and retries.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -45,7 +45,7 @@ pub fn prefer_broker(client: &KafkaClient, broker: BrokerAddress) {
 }
 
 impl KafkaClient {
-    /// A client over the network that learns the cluster from the first `bootstrap` address that answers.
+    /// Creates a network client that discovers the cluster from the first `bootstrap` address that responds.
     pub fn new(connector: Connector, bootstrap: Vec<Address>, client_id: &str) -> KafkaClient {
         let bootstrap = bootstrap.into_iter().map(BrokerAddress::from).collect();
         KafkaClient::over(NetworkTransport::new(connector, client_id), bootstrap)
@@ -67,28 +67,28 @@ impl KafkaClient {
         KafkaClient { negotiator, routes, cache: None, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
     }
 
-    /// The same client with another retry policy than [`RetryPolicy::DEFAULT`].
+    /// Returns the same client with a retry policy other than [`RetryPolicy::DEFAULT`].
     pub fn with_retries(&self, retries: RetryPolicy) -> KafkaClient {
         KafkaClient { retries, ..self.clone() }
     }
 
-    /// The same client with another timeout for each request than 30 seconds.
+    /// Returns the same client with a request timeout other than the default of 30 seconds.
     pub fn with_request_timeout(&self, request_timeout: Duration) -> KafkaClient {
         KafkaClient { request_timeout, ..self.clone() }
     }
 
-    /// True if both have the same connections, because one was made from the other.
+    /// True if both clients share their connections, because one was derived from the other.
     pub fn shares_connections(&self, other: &KafkaClient) -> bool {
         Arc::ptr_eq(&self.negotiator, &other.negotiator)
     }
 
-    /// Time and randomness of this process.
+    /// The process's source of time and randomness.
     pub fn env(&self) -> &Env {
         self.negotiator.env()
     }
 
-    /// Sends a request until `read` accepts its response, or the retry policy ends. A request that had no response is
-    /// sent again, so it must do no harm twice.
+    /// Sends a request until `read` accepts the response or the retry policy is exhausted. A request that got no
+    /// response is sent again, so it must be safe to repeat.
     pub async fn call<Q: Request, T>(
         &self,
         to: Destination<'_>,
@@ -100,7 +100,7 @@ impl KafkaClient {
         self.retry(|| self.attempt(to, versions.clone(), request, &read)).await
     }
 
-    /// Sends a request once. The error codes in the response are the caller's to read.
+    /// Sends a request once. The caller must check the error codes in the response.
     pub async fn send<Q: Request>(
         &self,
         to: Destination<'_>,
@@ -129,7 +129,7 @@ impl KafkaClient {
         })
     }
 
-    /// Repeats `attempt` by the retry policy of this client.
+    /// Retries `attempt` according to this client's retry policy.
     pub async fn retry<T, F>(&self, attempt: impl FnMut() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
@@ -145,7 +145,8 @@ impl KafkaClient {
         Ok(served)
     }
 
-    /// The timeout that a request names. It is shorter than the client's own, so that the broker's error comes first.
+    /// The timeout to put in a request. It is shorter than the client's own timeout, so that the broker's error arrives
+    /// first.
     pub(crate) fn broker_timeout(&self) -> Duration {
         self.request_timeout - self.request_timeout / 10
     }

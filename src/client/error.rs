@@ -1,4 +1,4 @@
-//! Why a call has no result, with the broker, the API and the error code.
+//! Client errors, which identify the broker, the API and the error code.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -24,33 +24,33 @@ pub struct BrokerAddress {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {
     pub code: ErrorCode,
-    /// What the code is about, such as `orders-0` or `group billing`.
+    /// What the error refers to, such as `orders-0` or `group billing`.
     pub subject: String,
     /// The broker's error message; empty if it sent none.
     pub message: String,
 }
 
-/// Why a call has no result. `api` is the key of the API.
+/// The reason that a call failed. `api` is the API key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClientError {
-    /// No broker is known that could take the request: none answers, or a partition has no leader.
+    /// No known broker can take the request: none responds, or a partition has no leader.
     Unavailable { code: ErrorCode, why: String },
     /// Fresh metadata does not have the partition. Never retried.
     NoSuchPartition { topic: String, partition: PartitionIndex },
     /// The connection failed or the request timed out; `failure` says whether it may have taken effect.
     NoResponse { broker: BrokerAddress, api: i16, failure: PeerFailed },
-    /// The broker serves none of the `wanted` versions; `served` is `None` if it lacks the API.
+    /// The broker supports none of the `wanted` versions. `served` is `None` if it does not support the API at all.
     NoCommonVersion {
         broker: BrokerAddress,
         api: i16,
         wanted: RangeInclusive<i16>,
         served: Option<RangeInclusive<i16>>,
     },
-    /// The broker answered with an error code.
+    /// The broker responded with an error code.
     Refused { broker: BrokerAddress, api: i16, refusal: Refusal },
     /// The request cannot be encoded, or its batch is malformed. Nothing was sent.
     Invalid(String),
-    /// The retries ended at the timeout of their policy. Never retried.
+    /// The retry policy's timeout expired. Never retried.
     TimedOut { after: Duration, last: Box<ClientError> },
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct RecentErrors {
 }
 
 impl Refusal {
-    /// Refuses every code but 0.
+    /// Returns an error for every code other than 0.
     pub fn check(code: i16, subject: impl fmt::Display) -> Result<(), Refusal> {
         Refusal::check_with(code, subject, None)
     }
@@ -76,7 +76,8 @@ impl Refusal {
         Err(Refusal { code: ErrorCode::from_code(code), subject: subject.to_string(), message })
     }
 
-    /// A response that leaves out the topic or partition of its request, as that to a throttled Fetch does. Retriable.
+    /// The error for a response that omits the requested topic or partition, as a throttled Fetch response does.
+    /// Retriable.
     pub fn missing(subject: impl fmt::Display) -> Refusal {
         let message = "missing from the response".to_owned();
         Refusal { code: ErrorCode::UnknownTopicOrPartition, subject: subject.to_string(), message }
@@ -97,7 +98,8 @@ impl ClientError {
         }
     }
 
-    /// True if a question failed because its broker is Kafka, or a release of Ottla that does not know the question.
+    /// True if an admin request failed because the broker is Kafka, or an Ottla version that does not support the
+    /// request.
     pub fn lacks_facts(&self) -> bool {
         match self {
             ClientError::NoCommonVersion { api, .. } => *api == ADMIN_API,
@@ -109,7 +111,7 @@ impl ClientError {
         }
     }
 
-    /// The same error about another subject, for a caller that knows better what the request was for.
+    /// Replaces the error's subject, for a caller that has more context about the request.
     pub fn about(mut self, subject: impl fmt::Display) -> ClientError {
         let last = match &mut self {
             ClientError::TimedOut { last, .. } => &mut **last,
@@ -122,7 +124,7 @@ impl ClientError {
     }
 }
 
-/// The short sentence that commands print: unlike `Display`, it leaves out which broker refused which API.
+/// The short message that commands print. Unlike `Display`, it omits which broker rejected which API.
 impl From<ClientError> for String {
     fn from(error: ClientError) -> String {
         match error {

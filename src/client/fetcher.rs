@@ -1,4 +1,4 @@
-//! Reading a partition: its offsets, and its batches as they are stored or as a consumer sees them.
+//! Reads a partition: its offsets, and its batches either as stored or as a consumer sees them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,22 +21,22 @@ use ottla_base::ids::{Offset, PartitionIndex, ProducerId, WallMillis};
 use ottla_records::gaps::STORED_BATCHES;
 use ottla_records::{BatchError, BatchHeader, CommittedBatches, batches};
 
-/// A batch that is larger than the burst of a quota is throttled for ever.
+/// Limits the time spent throttled, because a batch larger than a quota's burst would be throttled forever.
 pub(crate) const THROTTLED_TIME_MAX: Duration = Duration::from_secs(300);
-/// From version 11 on, a former leader answers as a follower, and the client would never look for the new one.
+/// Since version 11, a former leader responds as a follower, and the client would never look for the new leader.
 pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 4..=10;
 pub(crate) const FETCH_BYTES: i32 = 1 << 20;
 /// How long the leader waits for records at the end of a partition.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-/// The same in a fetch of many partitions. Short, because a request for offsets may wait behind the fetch.
+/// The leader's wait in a multi-partition fetch. It is short because an offset request may be queued behind the fetch.
 const SHARED_FETCH_WAIT_MS: i32 = 200;
 pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
-/// The time in ListOffsets that stands for the start of a log.
+/// The ListOffsets timestamp that stands for the start of a log.
 pub const EARLIEST: i64 = -2;
-/// The time that stands for its end.
+/// The ListOffsets timestamp that stands for the end of a log.
 pub const LATEST: i64 = -1;
 
-/// What a fetch returns, by the number of its isolation level.
+/// The isolation level of a fetch, with its protocol code.
 #[derive(Clone, Copy, Debug)]
 pub enum Visible {
     /// `read_uncommitted`: everything below the high watermark.
@@ -55,7 +55,7 @@ pub struct FetchSize {
 /// The response to one fetch.
 #[derive(Default, Debug)]
 pub struct FetchedBatches {
-    /// The batches as they are stored, with markers and aborted records. The last one may be cut off.
+    /// The batches as stored, including markers and aborted records. The last batch may be truncated.
     pub records: Bytes,
     /// Producer and first offset of the aborted transactions; empty for [`Visible::Everything`].
     pub aborted: Vec<(ProducerId, Offset)>,
@@ -64,7 +64,7 @@ pub struct FetchedBatches {
 }
 
 impl FetchedBatches {
-    /// What a response has for one partition; `None` if the offset is out of range.
+    /// Extracts one partition's data from a response. Returns `None` if the offset is out of range.
     pub(crate) fn of(found: PartitionData, subject: impl fmt::Display) -> Result<Option<FetchedBatches>, Refusal> {
         if found.error_code == ErrorCode::OffsetOutOfRange.code() {
             return Ok(None);
@@ -76,8 +76,9 @@ impl FetchedBatches {
         Ok(Some(FetchedBatches { records: found.records.unwrap_or_default(), aborted, unstable }))
     }
 
-    /// The batches that a consumer sees, which leaves out markers and aborted transactions, and the offset of the next
-    /// fetch. `from` is the offset of this fetch; the first batch may begin before it. The error names an offset.
+    /// Returns the batches that a consumer sees, without markers and aborted transactions, and the next offset to
+    /// fetch. `from` is the offset of this fetch; the first batch may begin before it. The error message includes an
+    /// offset.
     pub fn data(self, from: Offset) -> Result<(Vec<(BatchHeader, Bytes)>, Offset), String> {
         let mut committed = CommittedBatches::new(self.aborted);
         let mut data = Vec::new();
@@ -98,7 +99,8 @@ impl FetchedBatches {
 }
 
 impl KafkaClient {
-    /// About a mebibyte of batches, from the one that holds `from` on. `None` if that offset is out of range.
+    /// Fetches about 1 MiB of batches, starting with the one that contains `from`. Returns `None` if that offset is out
+    /// of range.
     pub async fn fetch(
         &self,
         topic: &str,
@@ -119,7 +121,7 @@ impl KafkaClient {
         response_bytes: i32,
     ) -> Vec<(PartitionName, Result<Option<FetchedBatches>, ClientError>)> {
         let mut names: Vec<_> = offsets.keys().cloned().collect();
-        // The leader fills the response in this order, so each partition must be first at times.
+        // The leader fills the response in this order, so each partition must sometimes come first.
         names.rotate_left(self.env().random_below(offsets.len() as u64) as usize);
         let partition = |name: &PartitionName| {
             let requested = stored_batches(name.partition);
@@ -154,8 +156,8 @@ impl KafkaClient {
         Ok(Some(self.list_offset(topic, partition, at_ms.max(0)).await?).filter(|(_, found_ms)| *found_ms >= 0))
     }
 
-    /// For each partition the first offset at or after a time, or -1 if there is none; with one request to each leader.
-    /// The time -2 stands for the log start, and -1 for the end of what is visible.
+    /// Returns each partition's first offset at or after a timestamp, or -1 if there is none, with one request per
+    /// leader. The timestamp -2 stands for the log start, and -1 for the end of the visible records.
     pub async fn offsets_at(
         &self,
         times: &BTreeMap<PartitionName, WallMillis>,
@@ -202,7 +204,7 @@ impl KafkaClient {
     }
 }
 
-/// As [`KafkaClient::fetch`], with another size.
+/// Like [`KafkaClient::fetch`], with a custom fetch size.
 pub async fn fetch_within(
     client: &KafkaClient,
     name: &PartitionName,
@@ -247,7 +249,8 @@ pub(crate) fn stored_batches(partition: PartitionIndex) -> FetchPartition {
     FetchPartition::default().with_partition(partition).with_log_start_offset(STORED_BATCHES)
 }
 
-/// How long to wait after a response that is empty because of a quota. That is no error, and uses up no deadline.
+/// How long to wait after a response that is empty because of a quota. This is not an error, and does not count against
+/// the retry deadline.
 pub(crate) fn throttle_time(response: &FetchResponse) -> Option<Duration> {
     let is_throttled = response.throttle_time_ms > 0 && response.error_code == 0 && response.responses.is_empty();
     is_throttled.then(|| Duration::from_millis(response.throttle_time_ms.unsigned_abs().into()))

@@ -1,4 +1,5 @@
-//! Requests about many partitions: one goes to each leader, all at once, and only what failed is asked again.
+//! Multi-partition requests: one request is sent to each leader, concurrently, and only the failed partitions are
+//! retried.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,14 +14,14 @@ use crate::retry::is_retriable;
 use crate::routes::Destination;
 use ottla_base::ids::PartitionIndex;
 
-/// A partition, by the name of its topic.
+/// A partition, identified by topic name and index.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PartitionName {
     pub topic: String,
     pub partition: PartitionIndex,
 }
 
-/// What one response says of each partition.
+/// The per-partition results of one response.
 pub(crate) type ByPartition<T> = BTreeMap<PartitionName, Result<T, Refusal>>;
 
 /// The result of the last attempt for one partition.
@@ -47,7 +48,8 @@ impl fmt::Display for PartitionName {
 }
 
 impl KafkaClient {
-    /// Gives every partition an outcome, by the retry policy. `request` gets the partitions of one leader, in order.
+    /// Returns a result for every partition, retrying according to the retry policy. `request` gets one leader's
+    /// partitions, sorted.
     pub(crate) async fn query_leaders<Q: Request, T>(
         &self,
         mut partitions: Vec<PartitionName>,
@@ -85,7 +87,8 @@ impl KafkaClient {
         }
     }
 
-    /// The partitions of each leader, in their order, and the errors of those that have none.
+    /// Groups partitions by leader, preserving their order. Also returns the errors of the partitions that have no
+    /// leader.
     pub(crate) async fn leaders_of<T>(
         &self,
         partitions: Vec<PartitionName>,
@@ -134,7 +137,7 @@ impl KafkaClient {
     }
 }
 
-/// Partitions by their topic, as requests list them. Neighbours of one topic share an entry.
+/// Groups partitions by topic, as requests list them. Adjacent partitions of the same topic share an entry.
 pub(crate) fn by_topic(partitions: &[PartitionName]) -> impl Iterator<Item = (&str, &[PartitionName])> {
     partitions.chunk_by(|one, next| one.topic == next.topic).map(|names| (names[0].topic.as_str(), names))
 }

@@ -1,11 +1,11 @@
-//! The connections of a client, from a file as Kafka's tools take it with `--command-config`.
+//! Builds a client's connector from a configuration file like the one that Kafka's tools take with `--command-config`.
 
 use ottla_base::env::Env;
 use ottla_config::ClientSettings;
 use ottla_peer::Connector;
 use ottla_security::listeners::OutgoingSecurity;
 
-/// Connects with these settings, and the stores and the login file that they name.
+/// Creates a connector from these settings, loading the key stores, trust stores and login file that they reference.
 pub fn connector(env: &Env, settings: &ClientSettings) -> Result<Connector, String> {
     Ok(Connector::new(env, &OutgoingSecurity::of_command(settings, &|path| std::fs::read(path))?))
 }

@@ -1,7 +1,8 @@
-//! Routes as a Kafka client learns them: from Metadata and FindCoordinator requests, cached until they fail.
+//! Routing as a regular Kafka client does it: routes come from Metadata and FindCoordinator requests, and are cached
+//! until they fail.
 //!
-//! Invariants: a partition is said not to exist, or to have no leader, only by a fresh response. No lock is held
-//! across a request. No topic is created by asking for it.
+//! Invariants: a partition is reported as nonexistent or leaderless only on the basis of a fresh response. No lock is
+//! held across a request. A lookup never auto-creates a topic.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -22,13 +23,13 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, check_topic_name};
 use ottla_peer::Address;
 
-/// From the first version that can forbid to create topics.
+/// Starts at the first version that can disable automatic topic creation.
 pub(crate) const METADATA_VERSIONS: RangeInclusive<i16> = 4..=12;
 
-/// Topics that are cached, and as many coordinators; beyond that the cache starts empty.
+/// The maximum number of cached topics, and also of cached coordinators. A full cache is cleared.
 const ENTRIES_MAX: usize = 10_000;
 
-/// The leaders and coordinators that the brokers have named.
+/// The leaders and coordinators that the brokers have reported.
 pub(crate) struct MetadataCache {
     negotiator: Arc<Negotiator>,
     bootstrap: Vec<BrokerAddress>,
@@ -38,7 +39,7 @@ pub(crate) struct MetadataCache {
 #[derive(Default)]
 struct CachedRoutes {
     brokers: BTreeMap<BrokerId, BrokerAddress>,
-    /// The broker that gets the requests which any broker can answer.
+    /// The broker that gets the requests that any broker can handle.
     any: Option<BrokerAddress>,
     /// The broker that was `any` until it failed; it is tried last.
     failed: Option<Address>,
@@ -96,7 +97,8 @@ impl MetadataCache {
         self.cached.lock().any = Some(broker);
     }
 
-    /// The first broker that answers: of the bootstrap addresses, then of those that the cluster has named.
+    /// Returns the first broker that responds, trying the bootstrap addresses and then the brokers that the cluster has
+    /// reported.
     async fn any(&self, timeout: Duration) -> Result<BrokerAddress, ClientError> {
         let candidates = {
             let cached = self.cached.lock();
@@ -151,7 +153,7 @@ impl MetadataCache {
         leader.ok_or_else(|| ClientError::Unavailable { code: ErrorCode::LeaderNotAvailable, why: why() })
     }
 
-    /// Asks for the brokers and for at most one topic. Returns the leaders of that topic, if it exists.
+    /// Requests the brokers and at most one topic. Returns that topic's leaders, if it exists.
     async fn refresh(
         &self,
         topics: &[&str],
@@ -189,7 +191,7 @@ impl MetadataCache {
             CoordinatorType::Transaction => ("transactional ID", 1..=3),
             CoordinatorType::Share => ("share partition", 6..=6),
         };
-        // From version 4 on, keys and coordinators come in lists.
+        // Since version 4, keys and coordinators are sent as lists.
         let request = FindCoordinatorRequest::default().with_key_type(key_type as i8);
         let request = match *versions.start() < 4 {
             true => request.with_key(text(key)),
@@ -218,7 +220,7 @@ impl MetadataCache {
     }
 }
 
-/// The request for the brokers and for some topics; `None`: for all topics.
+/// Builds the request for the brokers and the given topics, or all topics for `None`.
 pub(crate) fn metadata_request(topics: Option<&[&str]>) -> MetadataRequest {
     let named = |name: &&str| MetadataRequestTopic::default().with_name(Some(text(name).into()));
     let topics = topics.map(|topics| topics.iter().map(named).collect());

@@ -1,5 +1,5 @@
-//! What belongs to the inventory of a cluster that is copied. The mirror, `migrate check` and `migrate compare` share
-//! these rules, so that they judge the same topics, offsets and ACLs.
+//! Rules for what belongs to the inventory of a migrated cluster. The mirror, `migrate check` and `migrate compare`
+//! share them, so that all three consider the same topics, offsets and ACLs.
 
 mod scope;
 
@@ -15,15 +15,16 @@ use ottla_security::acl::{Acl, EVERYBODY, Operation, PatternType, Permission, Re
 
 pub use scope::{AclChoice, MigrationScope, NameChoice};
 
-/// The pattern that leaves internal topics out by default.
+/// The pattern that excludes internal topics by default.
 pub const INTERNAL_PATTERN: &str = "__.*";
 
-/// True for a topic that [`INTERNAL_PATTERN`] does not leave out: MSK Connect keeps its connectors' state in these.
+/// True for a topic that is exempt from [`INTERNAL_PATTERN`] because MSK Connect stores connector state in it.
 pub fn is_connect_state(topic: &str) -> bool {
     topic.starts_with("__amazon_msk_connect_")
 }
 
-/// True for an ACL that closes topics to all producers. Kafka has no read-only topic, so a source is fenced this way.
+/// True for an ACL that denies topic writes to all producers. Kafka has no read-only topics, so this is how a source is
+/// fenced.
 pub fn may_be_fence(Acl { pattern, rule }: &Acl) -> bool {
     let denies_writes = rule.operation == Operation::Write && rule.permission == Permission::Deny;
     pattern.resource_type == ResourceType::Topic
@@ -32,12 +33,12 @@ pub fn may_be_fence(Acl { pattern, rule }: &Acl) -> bool {
         && rule.host == WILDCARD
 }
 
-/// True for such an ACL on every topic, which can only be a fence.
+/// True for an ACL that denies all producers writes to every topic, which can only be a fence.
 pub fn is_cluster_fence(acl: &Acl) -> bool {
     may_be_fence(acl) && acl.pattern.pattern_type == PatternType::Literal && acl.pattern.name == WILDCARD
 }
 
-/// Those of the `stored` topics that the client may not describe. The others were deleted meanwhile.
+/// Returns those of the `stored` topics that the client may not describe. The others were deleted in the meantime.
 pub async fn denied_topics(client: &KafkaClient, stored: &[&str]) -> Result<Vec<String>, ClientError> {
     let requested = client.metadata(Some(stored)).await?.topics.into_iter();
     let denied = requested.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());

@@ -1,7 +1,7 @@
-//! The transport over the network: one connection to each broker, opened by its first request.
+//! The network transport: one connection per broker, opened by the first request.
 //!
-//! A broker answers the requests of a connection in order, so a request that waits, such as a Fetch, delays those
-//! behind it. Work that must not be delayed needs a transport of its own.
+//! A broker responds to a connection's requests in order, so a request that waits, such as a Fetch, delays those behind
+//! it. Work that must not be delayed needs its own transport.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct NetworkTransport {
 }
 
 impl NetworkTransport {
-    /// No connections yet. `client_id` names their purpose in the logs and quotas of the brokers.
+    /// Creates a transport without connections. `client_id` identifies their purpose in the brokers' logs and quotas.
     pub fn new(connector: Connector, client_id: &str) -> NetworkTransport {
         NetworkTransport { connector, client_id: client_id.to_owned(), connections: Mutex::default() }
     }

@@ -1,4 +1,4 @@
-//! The committed offsets of a group, read and set by a client that is not a member.
+//! Reads and sets a group's committed offsets, from a client that is not a member.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub struct CommittedOffset {
 }
 
 impl KafkaClient {
-    /// What a group has committed for a partition.
+    /// Returns a group's committed offset for a partition.
     pub async fn committed(
         &self,
         group: &str,
@@ -53,7 +53,7 @@ impl KafkaClient {
             .with_generation_id_or_member_epoch(-1)
             .with_retention_time_ms(retention.and_then(|kept| i64::try_from(kept.as_millis()).ok()).unwrap_or(-1))
             .with_topics(vec![requested.with_partitions(partitions.collect())]);
-        // Version 4 is the last that can name a retention.
+        // Version 4 is the last that can specify a retention time.
         let versions = if retention.is_some() { 2..=4 } else { 2..=8 };
         let to = Destination::Coordinator(CoordinatorType::Group, group);
         let committed = self.call(to, versions, &request, |response| {
@@ -80,7 +80,7 @@ pub(crate) async fn fetch_offset(
     let requested = requested.with_partition_indexes(vec![partition]);
     let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![requested]));
     let request = request.with_require_stable(is_stable);
-    // From version 8 on, groups come in a list.
+    // Since version 8, the request takes a list of groups.
     let committed = client.call(Destination::Coordinator(CoordinatorType::Group, group), 2..=7, &request, |response| {
         Refusal::check(response.error_code, format_args!("group {group}"))?;
         let subject = format_args!("group {group}: {topic}-{partition}");

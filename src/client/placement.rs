@@ -1,4 +1,4 @@
-//! The partition of a key, as Kafka's Java producer and most others choose it. Pure.
+//! Maps a key to a partition in the same way as Kafka's Java producer and most other producers. Pure.
 
 use ottla_base::ids::PartitionIndex;
 

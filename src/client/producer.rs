@@ -1,7 +1,7 @@
-//! Producing: batches as the caller has them, or with the sequence numbers of an idempotent producer.
+//! Produces batches, either unchanged or with the sequence numbers of an idempotent producer.
 //!
-//! Invariants: every batch is acknowledged by all in-sync replicas. Records are never decoded or compressed again.
-//! A [`ProducerNumbering`] never uses a sequence number of one epoch for two batches that may both be stored.
+//! Invariants: every batch is acknowledged by all in-sync replicas. Records are never decoded or recompressed. Within
+//! one epoch, a [`ProducerNumbering`] never uses the same sequence number for two batches that may both be stored.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -20,9 +20,9 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, ProducerIdentity, WallMillis};
 use ottla_records::{BatchHeader, checksum, layout};
 
-/// From the first version with record batches to the last that names topics.
+/// From the first version with record batches to the last that identifies topics by name.
 const VERSIONS: RangeInclusive<i16> = 3..=12;
-/// Partitions whose sequence numbers are kept; beyond that the next batch begins a new epoch.
+/// The maximum number of partitions whose sequence numbers are tracked. Beyond that, the next batch starts a new epoch.
 const SEQUENCES_MAX: usize = 10_000;
 
 /// A producer whose batches are stored once, however often they are sent. One batch is in flight at a time.
@@ -31,7 +31,8 @@ pub struct IdempotentProducer {
     numbering: ProducerNumbering,
 }
 
-/// What an idempotent producer keeps between its batches. It holds no connection, so any client may go on with it.
+/// The state that an idempotent producer keeps between batches. It holds no connection, so it can be used with any
+/// client.
 #[derive(Default)]
 pub struct ProducerNumbering {
     /// `None` before the first batch.
@@ -41,7 +42,7 @@ pub struct ProducerNumbering {
 /// Where a batch is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AcknowledgedBatch {
-    /// Of the first record; -1 if the batch was stored before and the leader no longer knows where.
+    /// The offset of the first record, or -1 if the batch is a duplicate whose offset the leader no longer knows.
     pub offset: Offset,
     /// The timestamp of all its records, if the topic has `LogAppendTime`.
     pub append_time_ms: Option<WallMillis>,
@@ -51,7 +52,7 @@ pub struct AcknowledgedBatch {
 struct ProducerSession {
     identity: ProducerIdentity,
     sequences: BTreeMap<PartitionName, i32>,
-    /// The leader may count other sequence numbers, so the next batch needs a new epoch.
+    /// The leader may expect different sequence numbers, so the next batch needs a new epoch.
     is_in_doubt: bool,
 }
 
@@ -66,13 +67,13 @@ impl KafkaClient {
 }
 
 impl IdempotentProducer {
-    /// A producer that asks for its id when it sends its first batch.
+    /// Creates a producer that requests its ID when it sends its first batch.
     pub fn new(client: KafkaClient) -> IdempotentProducer {
         IdempotentProducer { client, numbering: ProducerNumbering::default() }
     }
 
-    /// Stores one batch, and returns its offset; -1 if it was stored before and the leader no longer knows where. After
-    /// an error the batch may be stored or not, and the producer can go on.
+    /// Stores one batch and returns its offset, or -1 if it is a duplicate whose offset the leader no longer knows.
+    /// After an error, the batch may or may not be stored, and the producer remains usable.
     pub async fn send(&mut self, topic: &str, partition: PartitionIndex, batch: &[u8]) -> Result<Offset, ClientError> {
         let batches = BTreeMap::from([(partition, Bytes::copy_from_slice(batch))]);
         let stored = self.numbering.send(&self.client, topic, &batches).await?.remove(&partition);
@@ -81,8 +82,9 @@ impl IdempotentProducer {
 }
 
 impl ProducerNumbering {
-    /// Stores one batch in each of some partitions, with one request to each leader. Every batch gets an outcome; after
-    /// an error it may be stored or not, and the producer can go on. With the outer error no batch is stored.
+    /// Stores one batch in each of the given partitions, with one request per leader. Every batch gets its own result.
+    /// After an error, the batch may or may not be stored, and the producer remains usable. An outer error means that
+    /// no batch was stored.
     pub async fn send(
         &mut self,
         client: &KafkaClient,
@@ -124,7 +126,7 @@ impl ProducerNumbering {
             Some(session) => session,
             None => ProducerSession::begin(client).await?,
         };
-        // The doubt ends only with a known outcome, so a caller may drop this future.
+        // The session stays in doubt until the outcome is known, so a caller may safely drop this future.
         let session = self.session.insert(ProducerSession { is_in_doubt: true, ..session });
         let request = |names: &[PartitionName]| {
             let numbered = names.iter().map(|name| {
@@ -140,7 +142,7 @@ impl ProducerNumbering {
             match &outcome.result {
                 Ok(_) => {
                     let sequence = session.sequences.entry(name.clone()).or_default();
-                    // After `i32::MAX` comes 0.
+                    // Sequence numbers wrap from `i32::MAX` to 0.
                     *sequence = sequence.wrapping_add(counts[name]) & i32::MAX;
                 }
                 Err(error) => session.is_in_doubt |= outcome.is_repeated || !leaves_sequence(error),
@@ -164,8 +166,8 @@ impl ProducerSession {
         ProducerSession { identity, sequences: BTreeMap::new(), is_in_doubt: false }
     }
 
-    /// The session of the next batch. A new epoch fences a batch that is still on its way (KIP-360). `None` if the
-    /// epochs of this id are used up.
+    /// Returns the session for the next batch. A new epoch fences a batch that is still in flight (KIP-360). Returns
+    /// `None` if the epochs of this producer ID are exhausted.
     fn continued(self) -> Option<ProducerSession> {
         if !self.is_in_doubt {
             return Some(self);
@@ -175,7 +177,7 @@ impl ProducerSession {
     }
 }
 
-/// True if a batch with this error is not stored, and the leader expects its sequence number still.
+/// True if a batch with this error was not stored, and the leader still expects its sequence number.
 fn leaves_sequence(error: &ClientError) -> bool {
     matches!(error, ClientError::NoSuchPartition { .. })
         || error.code() == ErrorCode::TopicAuthorizationFailed
@@ -187,7 +189,7 @@ fn is_fault_of_sequence(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber)
 }
 
-/// True if the leader refused these very records, and may take others.
+/// True if the leader rejected these particular records, and may accept others.
 pub fn is_fault_of_records(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -228,7 +230,8 @@ pub fn produced_offset(response: &ProduceResponse, topic: &str, partition: Parti
     Refusal::check(found.error_code, format_args!("{topic}-{partition}")).map(|()| found.base_offset)
 }
 
-/// What a response says of each partition of `topic`. Only a refused record and a policy need more than a code.
+/// Extracts the result for each partition of `topic`. The error message is kept only for a rejected record or a policy
+/// violation; other errors need only their code.
 pub(crate) fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<AcknowledgedBatch> {
     let found = response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|found| {
         let name = PartitionName::new(topic, found.index);
@@ -247,7 +250,7 @@ pub(crate) fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartitio
     found.collect()
 }
 
-/// A copy of a whole batch with another producer and base sequence, and with the CRC that follows from them.
+/// Copies a whole batch with a different producer and base sequence, and recomputes its CRC.
 pub(crate) fn with_producer(batch: &[u8], producer: ProducerIdentity, sequence: i32) -> Bytes {
     let mut batch = BytesMut::from(batch);
     batch[layout::PRODUCER_ID..layout::PRODUCER_EPOCH].copy_from_slice(&producer.id.to_be_bytes());

@@ -20,11 +20,11 @@ pub struct RetryPolicy {
     pub backoff_min: Duration,
     pub backoff_max: Duration,
     pub attempts_max: u64,
-    /// Counts from the start of the first attempt.
+    /// Measured from the start of the first attempt.
     pub timeout: Duration,
 }
 
-/// The waits between the attempts of one call.
+/// The backoff between the attempts of one call.
 pub struct Backoff<'a> {
     env: &'a Env,
     policy: RetryPolicy,
@@ -63,7 +63,8 @@ impl RetryPolicy {
         }
     }
 
-    /// The waits of a call that begins now: for a caller with its own loop, which repeats only a part of its request.
+    /// Starts the backoff for a new call. This is for a caller with its own retry loop, which repeats only part of its
+    /// request.
     pub fn begin(self, env: &Env) -> Backoff<'_> {
         Backoff { env, policy: self, began: env.now(), next: self.backoff_min.min(self.backoff_max), attempts: 1 }
     }
@@ -81,7 +82,7 @@ impl Backoff<'_> {
         if self.attempts >= attempts_max || (self.env.now() - self.began).saturating_add(self.next) > timeout {
             return false;
         }
-        // Up to a fifth, so that clients which failed together do not return together.
+        // Jitter of up to a fifth, so that clients that failed together do not retry together.
         let jitter_ms = self.env.random_below(u64::try_from(self.next.as_millis() / 5).unwrap_or(0));
         self.env.sleep(self.next - Duration::from_millis(jitter_ms)).await;
         self.next = self.next.saturating_mul(2).min(backoff_max);
@@ -89,7 +90,7 @@ impl Backoff<'_> {
         true
     }
 
-    /// The error of a call whose `last` attempt may not be repeated.
+    /// The error to return when the `last` attempt may not be retried.
     pub(crate) fn given_up(&self, last: ClientError) -> ClientError {
         match self.attempts < self.policy.attempts_max {
             true => ClientError::TimedOut { after: self.policy.timeout, last: Box::new(last) },

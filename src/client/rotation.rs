@@ -1,7 +1,8 @@
-//! Routes for requests that brokers pass on to the active controller, while brokers leave or die.
+//! Routes for requests that brokers forward to the active controller, for use while brokers leave or fail.
 //!
-//! A broker that is removed or cut off may still answer, with an error. So every retriable error moves
-//! [`Destination::Any`] on: from the broker of the client to each broker that was live at the start, and round again.
+//! A broker that was removed or is isolated may still respond, with an error. Every retriable error therefore advances
+//! [`Destination::Any`]: from the client's usual broker through each broker that was live at the start, and then around
+//! again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,8 +22,8 @@ struct BrokerRotation {
 }
 
 impl KafkaClient {
-    /// The same client, but after each retriable error it turns to another of the brokers that are live now. It begins
-    /// with its bootstrap address, so it also works where the advertised addresses cannot be reached.
+    /// Returns a client that switches to another of the currently live brokers after each retriable error. It starts
+    /// with the bootstrap address, so it also works where the advertised addresses are unreachable.
     pub async fn rotating(&self) -> Result<KafkaClient, ClientError> {
         let live = self.metadata(Some(&[])).await?.brokers;
         let live = live.iter().map(|broker| Some(advertised(broker.node_id.0, &broker.host, broker.port)));

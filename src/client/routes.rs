@@ -1,4 +1,4 @@
-//! Where a request is to go, and the source that knows which broker that is.
+//! Request destinations, and the trait that resolves a destination to a broker.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ottla_base::ids::{BrokerId, PartitionIndex};
 /// The broker that a request is for.
 #[derive(Clone, Copy, Debug)]
 pub enum Destination<'a> {
-    /// Any broker that answers.
+    /// Any broker that responds.
     Any,
     /// The broker with this id.
     Node(BrokerId),
@@ -29,14 +29,14 @@ pub enum CoordinatorType {
 
 /// Knows the leaders, coordinators and addresses of a cluster.
 pub trait Routes: Send + Sync {
-    /// The broker at a destination. A request that is needed to find it may take `timeout`.
+    /// Resolves a destination to a broker. Any request needed for the lookup may take up to `timeout`.
     fn find<'a>(&'a self, to: Destination<'a>, timeout: Duration) -> BoxFuture<'a, Result<BrokerAddress, ClientError>>;
 
     /// A request to `to` has failed with a retriable error, so a cached route may be stale.
     fn invalidate(&self, _to: Destination<'_>, _error: &ClientError) {}
 }
 
-/// One broker is every destination, whatever the cluster advertises.
+/// Resolves every destination to this one broker, regardless of what the cluster advertises.
 impl Routes for BrokerAddress {
     fn find<'a>(&'a self, _: Destination<'a>, _: Duration) -> BoxFuture<'a, Result<BrokerAddress, ClientError>> {
         Box::pin(std::future::ready(Ok(self.clone())))

@@ -1,4 +1,4 @@
-//! The client against a scripted cluster of two brokers on a network in memory.
+//! Tests the client against a scripted two-broker cluster on an in-memory network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

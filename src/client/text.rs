@@ -1,4 +1,4 @@
-//! Strings as the protocol crate holds them.
+//! Conversion to the protocol crate's string type.
 
 use kafka_protocol::protocol::StrBytes;
 

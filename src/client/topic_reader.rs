@@ -1,8 +1,9 @@
-//! Reads many partitions without a group: one fetch to each leader, and the next is on its way while the caller deals
-//! with the last. It follows leaders and new partitions, and waits for brokers that are down.
+//! Reads many partitions without a group. It sends one fetch per leader, and keeps the next fetch in flight while the
+//! caller processes the previous one. It follows leader changes and new partitions, and waits for brokers that are
+//! down.
 //!
-//! Invariants: the batches of a partition are handed out once and in order, because a response counts only for a
-//! partition that still stands where it was asked for. At most one response of each leader waits for the caller.
+//! Invariants: a partition's batches are delivered once and in order, because a response is accepted only for a
+//! partition that is still at the requested offset. At most one response per leader is buffered for the caller.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{ControlFlow, Range};
@@ -27,13 +28,13 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_records::{BatchError, BatchHeader, Record, RecordChoice, crc_matches, records, visit_records};
 
-/// Of one response, for all its partitions.
+/// The maximum size of one response, across all its partitions.
 const RESPONSE_BYTES: i32 = 4 << 20;
-/// How often the topics are looked at: while all is well, and while a partition has no leader. Each partition that
-/// this lists adds a millisecond to the first.
+/// How often topic metadata is refreshed: normally, and while a partition has no leader. Each listed partition adds a
+/// millisecond to the normal interval.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
-/// A partition that fails for longer is worth a warning.
+/// A partition that keeps failing for longer than this triggers a warning.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 /// A batch with more records is read as a stream.
 const HELD_RECORDS_MAX: i32 = 200_000;
@@ -41,54 +42,54 @@ const HELD_RECORDS_MAX: i32 = 200_000;
 /// The offsets that are still to be read in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadRange {
-    /// If the log begins later, it stands for the log start.
+    /// The next offset to read. If the log starts later, reading begins at the log start.
     pub next: Offset,
-    /// The first offset that is not read; `None`: the reader waits for new records.
+    /// The exclusive end offset. With `None`, the reader waits for new records.
     pub end: Option<Offset>,
 }
 
-/// What a reader has for its caller.
+/// An event that a reader returns to its caller.
 pub enum ReaderChanges {
     Records(Vec<FetchedRun>),
-    /// A sentence on records that were missed, or on a partition that is waited for.
+    /// A message about records that were missed, or about a partition that the reader is waiting for.
     Warning(String),
 }
 
-/// What one fetch brought for one partition.
+/// The data that one fetch returned for one partition.
 pub struct FetchedRun {
     pub source: PartitionName,
     batches: Vec<(BatchHeader, Bytes)>,
     offsets: Range<Offset>,
 }
 
-/// A reader. Its requests end when it is dropped.
+/// A multi-partition reader. Dropping it cancels its requests.
 pub struct TopicReader {
     client: KafkaClient,
     visible: Visible,
-    /// The topics of which a partition that is not known yet is read from its start.
+    /// The topics whose newly discovered partitions are read from the start.
     growth: Option<TopicInterest>,
     places: BTreeMap<PartitionName, ReadPlace>,
     topic_ids: BTreeMap<String, u128>,
-    /// The leaders that have a fetch to answer.
+    /// The leaders with a fetch in flight.
     busy: BTreeSet<BrokerAddress>,
     requests: FuturesUnordered<JoinHandle<ReaderReply>>,
-    /// When to ask for metadata; `None` while that is under way.
+    /// When to request metadata next. `None` while a request is in flight.
     watch_at: Option<Instant>,
     has_warned: bool,
-    /// What the last reply brought, and the caller has not taken yet.
+    /// Events from the last response that the caller has not taken yet.
     news: VecDeque<ReaderChanges>,
 }
 
 struct ReadPlace {
     range: ReadRange,
     leader: Option<BrokerAddress>,
-    /// Since when the partition fails, and the last error.
+    /// When the partition started failing, and the last error.
     trouble: Option<(Instant, ClientError)>,
 }
 
 enum ReaderReply {
     Metadata(Result<Box<MetadataResponse>, ClientError>),
-    /// For each partition the offset that was asked for, and the answer.
+    /// The requested offset and the response for each partition.
     Fetch(BrokerAddress, Vec<(PartitionName, Offset, Result<PartitionReply, ClientError>)>),
 }
 
@@ -99,7 +100,7 @@ enum PartitionReply {
 }
 
 impl FetchedRun {
-    /// Shows the records to `visit` until that breaks off. The error names the partition and the offset.
+    /// Passes the records to `visit` until it returns `Break`. The error message includes the partition and the offset.
     pub fn visit<T>(
         &self,
         mut visit: impl FnMut(&BatchHeader, &Record) -> ControlFlow<T>,
@@ -113,7 +114,7 @@ impl FetchedRun {
                 true => visit(header, record),
                 false => ControlFlow::Continue(()),
             };
-            // Records that are read at once share the memory of their batch.
+            // Records that are decoded all at once share their batch's memory.
             let held =
                 if header.records_count <= HELD_RECORDS_MAX { records(batch) } else { Err(BatchError::TooLarge) };
             let broken_off = match held {
@@ -129,7 +130,8 @@ impl FetchedRun {
 }
 
 impl TopicReader {
-    /// A reader of some ranges, and of the partitions that the topics of `growth` have beyond them, now or later.
+    /// Creates a reader for the given ranges, and for any other partitions that the topics in `growth` have now or gain
+    /// later.
     pub fn new(
         client: &KafkaClient,
         visible: Visible,
@@ -151,8 +153,8 @@ impl TopicReader {
         }
     }
 
-    /// Waits for news; `None` when every range is read. Only an error that no retry mends is returned. The call may be
-    /// dropped at any await.
+    /// Waits for the next event. Returns `None` when every range has been read. Only non-retriable errors are returned.
+    /// The call is cancel safe at any await.
     pub async fn news(&mut self) -> Result<Option<ReaderChanges>, ClientError> {
         loop {
             self.start_requests();
@@ -172,7 +174,8 @@ impl TopicReader {
         }
     }
 
-    /// Why there may be records that the reader has not handed out: a partition fails, or its range is not read.
+    /// Explains why some records may not have been delivered: a partition is failing, or its range has not been fully
+    /// read.
     pub fn shortfall(&self) -> Option<String> {
         let unread = || {
             let (name, place) = self.places.iter().find(|(_, place)| place.range.end.is_some())?;
@@ -257,7 +260,7 @@ impl TopicReader {
         Ok(())
     }
 
-    /// Takes leaders and new partitions from a response.
+    /// Applies the leaders and new partitions from a Metadata response.
     fn watched(&mut self, response: Result<Box<MetadataResponse>, ClientError>) -> Result<(), ClientError> {
         let now = self.client.env().now();
         let mut interval = WATCH_INTERVAL;
@@ -349,7 +352,7 @@ impl ReadPlace {
         ReadPlace { range, leader: None, trouble: None }
     }
 
-    /// The partition rests until metadata names its leader again.
+    /// Pauses the partition until metadata reports its leader again.
     fn fail(&mut self, now: Instant, error: ClientError) {
         let since = self.trouble.as_ref().map_or(now, |(since, _)| *since);
         self.leader = None;

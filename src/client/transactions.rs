@@ -1,7 +1,7 @@
-//! Transactions that write to one partition and commit one offset, as a copier needs them.
+//! Transactions that write to one partition and commit one offset, as needed for copying records.
 //!
-//! Invariant: a request is repeated only after a response that says that it had no effect. So no late duplicate can
-//! end a later transaction of the same epoch.
+//! Invariant: a request is retried only after a response which shows that it had no effect. A late duplicate therefore
+//! cannot end a later transaction of the same epoch.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerIdentity};
 use ottla_records::BatchHeader;
 
-/// While the markers of the previous transaction are being written.
+/// Retries while the markers of the previous transaction are being written.
 const UNTIL_COMPLETED: RetryPolicy = RetryPolicy {
     is_retriable: |code| code == ErrorCode::ConcurrentTransactions,
     backoff_min: Duration::from_millis(1),
@@ -38,7 +38,7 @@ const UNTIL_COMPLETED: RetryPolicy = RetryPolicy {
     attempts_max: u64::MAX,
     timeout: Duration::from_secs(5),
 };
-/// For the requests that do no harm twice.
+/// The retry policy for requests that are safe to repeat.
 const UNTIL_STABLE: RetryPolicy = RetryPolicy {
     is_retriable: |code| {
         is_retriable(code) || matches!(code, ErrorCode::ConcurrentTransactions | ErrorCode::UnstableOffsetCommit)
@@ -125,7 +125,7 @@ impl TransactionalProducer {
             let request = produce_request(topic, *partition, batch, self.client.broker_timeout());
             let request = request.with_transactional_id(Some(self.wire_id()));
             let read = |response| acknowledged(response, topic).remove(target).unwrap_or(Err(Refusal::missing(target)));
-            // From version 12 on, a producer must end its transactions as in KIP-890.
+            // Since version 12, a producer must end its transactions as specified in KIP-890.
             self.client.call(Destination::Leader(topic, *partition), 8..=11, &request, read).await?;
             sequence = sequence.wrapping_add(count) & i32::MAX;
         }
@@ -172,7 +172,7 @@ impl TransactionalProducer {
     }
 }
 
-/// What a group has committed for a partition, once no transaction may change it.
+/// Returns a group's committed offset for a partition, once no transaction can change it.
 pub async fn stable_offset(
     client: &KafkaClient,
     group: &str,
@@ -181,7 +181,8 @@ pub async fn stable_offset(
     fetch_offset(&client.with_retries(UNTIL_STABLE), group, (&name.topic, name.partition), true).await
 }
 
-/// Where the records of `epoch` and of earlier epochs end in the leader's log; `None` if it cannot tell.
+/// Returns the offset at which `epoch` and earlier epochs end in the leader's log, or `None` if the leader does not
+/// know.
 pub async fn end_of_epoch(
     client: &KafkaClient,
     name: &PartitionName,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::error::{BrokerAddress, ClientError};
 use ottla_base::env::{BoxFuture, Env};
 
-/// The body of a request, and what its header must say.
+/// A request body, and the values for its header.
 #[derive(Clone, Debug)]
 pub struct EncodedRequest {
     pub api_key: i16,
@@ -17,7 +17,7 @@ pub struct EncodedRequest {
 
 /// Carries requests to brokers: over the network, or through the dispatch of the broker in this process.
 pub trait Transport: Send + Sync {
-    /// Time and randomness of this process.
+    /// The process's source of time and randomness.
     fn env(&self) -> &Env;
 
     /// Sends a request once, and returns the body of its response within `timeout`.

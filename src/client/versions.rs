@@ -1,7 +1,7 @@
-//! Version negotiation: each request goes in the highest version that its caller, this program and the broker share.
+//! Version negotiation: each request uses the highest version supported by its caller, Ottla and the broker.
 //!
-//! Invariant: what a broker serves is asked once, and again after a request to it had no response, because it may have
-//! been restarted with another release.
+//! Invariant: a broker's supported versions are requested once, and again after a request to it got no response,
+//! because it may have been restarted with a different release.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -22,15 +22,15 @@ use ottla_base::error::ErrorCode;
 use ottla_peer::{Address, PeerFailed};
 use ottla_wire::{bridge, guard, schema};
 
-/// Brokers whose versions are kept; beyond that all are asked again.
+/// The maximum number of brokers whose versions are cached. A full cache is cleared.
 const BROKERS_MAX: usize = 1000;
 
-/// The versions in which a request means what its caller wants. Made from a range or from a number.
+/// The versions in which a request has the meaning that its caller intends. Converted from a range or a number.
 #[derive(Clone, Debug)]
 pub enum Versions {
     /// The highest of these that the broker serves.
     Within(RangeInclusive<i16>),
-    /// This one, without asking the broker: for probes, and between brokers of one cluster.
+    /// Exactly this version, without querying the broker. Used for probes, and between brokers of one cluster.
     Exactly(i16),
 }
 
@@ -85,7 +85,7 @@ impl Negotiator {
         decode::<Q>(broker, version, self.send_encoded(broker, encode(version, request)?, timeout).await?)
     }
 
-    /// Sends the body of a question to one broker, once, if that broker serves the private API.
+    /// Sends the body of an admin request to one broker, once, if that broker supports the private API.
     pub(crate) async fn inquire(
         &self,
         broker: &BrokerAddress,

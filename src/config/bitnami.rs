@@ -1,7 +1,7 @@
 //! The settings that Bitnami's image derives from its own variables: users, passwords and certificates.
 //!
-//! Invariants: pure. A derived setting gives way to one that is written anywhere. The image's default password is
-//! public, so no user gets it: a password that is needed must be set.
+//! Invariants: pure. An explicit setting from any source overrides a derived one. The image's default password is
+//! public, so no user gets it: a required password must be set explicitly.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,10 +12,12 @@ use super::startup::is_alone;
 use super::table::BrokerSettings;
 use super::typed::Password;
 
-/// The name under which derived settings read files of certificates, so that these are renewed like others.
+/// The config provider through which derived settings read certificate files, so that these are renewed like any
+/// others.
 pub(super) const PROVIDER: &str = "bitnami";
 
-/// The variables, without `KAFKA_`, that are no settings. With `_FILE` behind it, each names a file with its value.
+/// The variables, without the `KAFKA_` prefix, that are not settings. With a `_FILE` suffix, each names a file that
+/// contains its value.
 const VARIABLES: [&str; 14] = [
     "CLIENT_USERS",
     "CLIENT_PASSWORDS",
@@ -37,13 +39,13 @@ const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
-/// True for a variable of the image that is no setting itself.
+/// True for a variable of the image that is not itself a setting.
 pub(super) fn is_own_variable(variable: &str) -> bool {
     let Some(name) = variable.strip_prefix("KAFKA_") else { return false };
     name.starts_with("TLS_") || VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
 }
 
-/// A user of SCRAM that a new cluster begins with.
+/// A SCRAM user that is created with a new cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FirstUser {
     pub name: String,
@@ -52,7 +54,7 @@ pub struct FirstUser {
     pub mechanism: String,
 }
 
-/// What follows from the variables.
+/// The configuration derived from the variables.
 #[derive(Default)]
 pub(super) struct Derived {
     pub settings: BTreeMap<String, String>,
@@ -61,7 +63,8 @@ pub(super) struct Derived {
     pub warnings: Vec<String>,
 }
 
-/// Derives settings from `environment`, beside those that are `written`. `has_login_file`: Java's options name one.
+/// Derives settings from `environment` to supplement the explicit ones in `written`. `has_login_file` is true if the
+/// Java options name a JAAS file.
 pub(super) fn derive(
     environment: &[(String, String)],
     written: &BTreeMap<String, String>,
@@ -73,7 +76,7 @@ pub(super) fn derive(
     }
     let broker = BrokerSettings::read(&|key: &str| written.get(key).cloned());
     let is_set = |key: &str| written.contains_key(key);
-    // What is wrong with the listeners is told later.
+    // Listener errors are reported later.
     let bound = listeners::resolve(&broker, &is_set).unwrap_or_default().into_iter().map(|listener| listener.name);
     let names = bound.chain(broker.controller_listener_names.iter().map(|name| name.to_uppercase()));
     let protocols = names.filter_map(|name| Some((listeners::protocol_of(&broker, &is_set, &name)?, name)));
@@ -225,7 +228,7 @@ impl Image<'_> {
         Ok(names.into_iter().zip(passwords).collect())
     }
 
-    /// The login settings of one listener, unless a file has them, and its users of SCRAM.
+    /// Derives one listener's JAAS settings, unless a file provides them, and its SCRAM users.
     fn listener(&mut self, listener: &str, clients: &[User], has_file: bool) -> Result<(), String> {
         let prefix = format!("listener.name.{}", listener.to_lowercase());
         let is_controller =
@@ -285,7 +288,7 @@ impl Image<'_> {
     }
 }
 
-/// An option of a login module, with a blank in front.
+/// Formats a login module option with a leading space.
 fn option(name: &str, value: &str) -> String {
     let quoted = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r");
     format!(" \"{}\"=\"{}\"", quoted(name), quoted(value))

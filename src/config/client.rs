@@ -1,7 +1,7 @@
 //! The security settings of a client, as Kafka's tools take them with `--command-config`.
 //!
-//! Invariants: pure. `ssl.*` and `sasl.*` have the rows of the broker's table, so both have one meaning. `KAFKA_*`
-//! variables are the broker's settings, and do not count here.
+//! Invariants: pure. `ssl.*` and `sasl.*` use the rows of the broker's settings table, so they mean the same for
+//! clients and brokers. `KAFKA_*` variables are broker settings and are ignored here.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use super::providers::{Machine, Providers};
 use super::table::{BrokerSettings, broker_row};
 use super::value::trim;
 
-/// How a client connects and logs in.
+/// How a client connects and authenticates.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
     pub protocol: SecurityProtocol,
-    /// `sasl.mechanism`, in capitals.
+    /// `sasl.mechanism`, in upper case.
     pub mechanism: String,
-    /// Of these only `ssl.*` and `sasl.*` are set.
+    /// Only the `ssl.*` and `sasl.*` fields are set.
     pub security: BrokerSettings,
     pub java: JavaOptions,
 }
@@ -30,7 +30,7 @@ impl ClientSettings {
         Ok(ClientSettings { java: JavaOptions::of(environment), ..ClientSettings::of(&values)? })
     }
 
-    /// All settings in the text of a file, with their placeholders resolved, and without those of the providers.
+    /// Returns all settings in a file's text with placeholders resolved, except the config provider settings.
     pub fn resolved(
         text: &str,
         environment: &[(String, String)],
@@ -44,7 +44,7 @@ impl ClientSettings {
         is_about_security(key)
     }
 
-    /// Takes values as they are: no placeholder is resolved, and no option of Java counts.
+    /// Uses the values as they are: placeholders are not resolved, and Java options are ignored.
     pub fn of(values: &BTreeMap<String, String>) -> Result<ClientSettings, String> {
         let word = |key: &str, default: &str| values.get(key).map_or(default, |text| trim(text)).to_uppercase();
         let protocol = word("security.protocol", "PLAINTEXT");
@@ -56,7 +56,7 @@ impl ClientSettings {
     }
 }
 
-/// The settings about security in the text of a file, with their placeholders resolved.
+/// Returns the security settings in a file's text, with placeholders resolved.
 pub fn security_values(
     text: &str,
     environment: &[(String, String)],
@@ -84,7 +84,7 @@ fn is_about_security(key: &str) -> bool {
     ["ssl.", "sasl.", "security."].iter().any(|start| key.starts_with(start))
 }
 
-/// The settings about security among `values`, checked and typed; all others have their defaults.
+/// Validates and parses the security settings in `values`. All other settings keep their defaults.
 pub fn security_settings(values: &BTreeMap<String, String>) -> Result<BrokerSettings, String> {
     for (name, text) in values.iter().filter(|(name, _)| is_about_security(name)) {
         broker_row(name).map(|row| row.parse(name, text)).transpose()?;

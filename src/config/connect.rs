@@ -1,8 +1,8 @@
 //! The settings of the Kafka Connect clusters that the broker shows: `ottla.connect.<key>` for the default cluster, and
 //! `ottla.connect.cluster.<name>.<key>` for each other one.
 //!
-//! Invariants: pure. Only static settings count. Clusters share no settings, so one cluster's credentials are never
-//! sent to another.
+//! Invariants: pure. Only static settings take effect. Clusters share no settings, so one cluster's credentials are
+//! never sent to another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ const DEFAULT_CLUSTER: &str = "default";
 #[derive(Clone)]
 pub struct ConnectSettings {
     pub name: String,
-    /// What the names of its settings begin with, for messages.
+    /// The prefix of this cluster's setting names, for use in messages.
     pub prefix: String,
     /// Without credentials and trailing slashes.
     pub urls: Vec<String>,
@@ -40,7 +40,8 @@ pub fn connect_clusters(config: &Config) -> Vec<ConnectSettings> {
 pub(super) fn problems(config: &Config) -> Vec<String> {
     let mut problems = Vec::new();
     for ConnectSettings { name, prefix, urls, .. } in mentioned(config) {
-        // Without workers, the other settings of the default cluster are harmless. A name is more likely misspelled.
+        // Without workers, the other settings of the default cluster are harmless. A named cluster without workers is
+        // more likely a misspelling.
         if prefix == CONNECT_PREFIX {
             continue;
         }

@@ -1,28 +1,27 @@
-//! What DescribeConfigs says of this broker's settings (KIP-133, KIP-226, KIP-569).
+//! The DescribeConfigs output for this broker's settings (KIP-133, KIP-226, KIP-569).
 //!
-//! Invariants: pure. The value of a password, and of an unknown key, never appears. Synonyms stand in the
-//! order dynamic of this broker, cluster-wide, static, default, and begin with the key itself, as in `ConfigHelper`;
-//! the first of them is the source.
+//! Invariants: pure. The values of passwords and unknown keys never appear. Synonyms are ordered per-broker dynamic,
+//! cluster-wide, static, default, and begin with the key itself, as in `ConfigHelper`. The first synonym is the source.
 
 use std::collections::BTreeSet;
 
 use super::layers::{Config, SettingSource};
 use super::table::{BROKER_ROWS, SettingRow, TOPIC_ROWS, broker_row, listener_key};
 
-/// One setting, as DescribeConfigs answers.
+/// One setting in a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Described {
     pub name: String,
-    /// As Kafka prints it; `None` for null and for what is sensitive.
+    /// The value as Kafka prints it; `None` if it is null or sensitive.
     pub value: Option<String>,
     pub read_only: bool,
-    /// The number of a [`SettingSource`].
+    /// The protocol code of a [`SettingSource`].
     pub source: i8,
     pub sensitive: bool,
-    /// The number of a `SettingType`; 0 for an unknown key.
+    /// The protocol code of a `SettingType`; 0 for an unknown key.
     pub kind: i8,
     pub documentation: &'static str,
-    /// Where the value could have come from too, in the order of precedence.
+    /// All possible sources of the value, in order of precedence.
     pub synonyms: Vec<Synonym>,
 }
 
@@ -32,23 +31,24 @@ pub struct Synonym {
     pub name: String,
     /// As it was written; `None` if it is sensitive.
     pub value: Option<String>,
-    /// The number of a [`SettingSource`].
+    /// The protocol code of a [`SettingSource`].
     pub source: i8,
 }
 
-/// Quotas that exist only while they are set: Kafka's table has no default of them either (`QuotaConfig`).
+/// Quotas that exist only while they are set. Kafka defines no default for them either (`QuotaConfig`).
 const QUOTAS: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// Settings without a default in Kafka, where a file must set them. Ours let a broker run without a file.
+/// Settings that have no default in Kafka, where a file must set them. Ottla's defaults let a broker run without a
+/// file.
 const NO_DEFAULT: [&str; 4] = ["node.id", "process.roles", "controller.listener.names", "log.dirs"];
 
 impl Config {
-    /// The settings of this broker as clients see them: of Ottla's own settings only those that are set. Clients know
-    /// what is in a Kafka broker's list, and it too shows keys of others only while they are set.
+    /// This broker's settings as clients see them: Ottla-specific settings are listed only if they are set. Clients
+    /// expect a Kafka broker's list, which also shows non-Kafka keys only while they are set.
     pub fn describe_to_clients(&self) -> Vec<Described> {
         let mut all = self.describe_broker();
         all.retain(|one| !one.name.starts_with("ottla.") || self.is_set(&one.name));
@@ -64,7 +64,7 @@ impl Config {
         listed.map(|row| row.name).chain(others).map(|name| self.describe_key(name)).collect()
     }
 
-    /// The cluster-wide dynamic settings: what is described of resource BROKER with an empty name.
+    /// The cluster-wide dynamic settings, as described for resource BROKER with an empty name.
     pub fn describe_cluster(&self) -> Vec<Described> {
         let layer = self.layers().iter().find(|layer| layer.source == SettingSource::ClusterDynamic);
         let values = layer.into_iter().flat_map(|layer| &layer.values);
@@ -86,7 +86,7 @@ impl Config {
         let shown = row.filter(|_| !sensitive);
         let mut synonyms = self.synonyms(name, sensitive);
         let text = match name {
-            // Tools ask this key whether topics can be tiered.
+            // Tools read this key to find out whether topics can be tiered.
             "remote.log.storage.system.enable" if self.has_tier() => {
                 let value = Some("true".to_owned());
                 let source = SettingSource::File.code();
@@ -131,7 +131,7 @@ impl Config {
         found.split_off(own)
     }
 
-    /// What the strongest layer among those with one number says of a key.
+    /// Returns a key's value from the highest-precedence layer that has this source code.
     fn text_of_code(&self, name: &str, code: i8) -> Option<String> {
         let mut layers = self.layers().iter().rev().filter(|layer| layer.source.code() == code);
         layers.find_map(|layer| layer.values.get(name)).cloned()
@@ -142,7 +142,7 @@ impl Config {
 fn default_of(name: &str) -> Option<String> {
     let name = match name {
         "broker.id" => return Some("-1".to_owned()),
-        // It is what the data directory falls back to.
+        // `log.dir` is the fallback for the data directory.
         "log.dir" => "log.dirs",
         _ if NO_DEFAULT.contains(&name) || QUOTAS.contains(&name) => return None,
         _ => name,
@@ -151,8 +151,8 @@ fn default_of(name: &str) -> Option<String> {
     Some(row.printed(row.default?))
 }
 
-/// The keys that can give a broker's key its value, in order: the units of a time, or the key without its listener
-/// (`DynamicBrokerConfig.brokerConfigSynonyms`).
+/// The keys that can supply a broker key's value, in order: its variants in other time units, or the key without its
+/// listener prefix (`DynamicBrokerConfig.brokerConfigSynonyms`).
 fn chain(name: &str) -> Vec<&str> {
     let mut chains = TOPIC_ROWS.iter().map(|row| row.synonyms).filter(|keys| keys.len() > 1);
     if let Some(keys) = chains.find(|keys| keys.iter().any(|key| key.0 == name)) {

@@ -1,7 +1,7 @@
-//! Settings of brokers that change while they run (KIP-226).
+//! Dynamic broker settings, which can be changed at runtime (KIP-226).
 //!
-//! Invariants: pure. A layer made here holds only what its scope may hold and what parses, so that a value stored by
-//! another version cannot hurt. Errors are worded as Kafka's (`DynamicBrokerConfig`).
+//! Invariants: pure. A layer built here contains only values that are allowed in its scope and that parse, so a value
+//! stored by another version is harmless. Error messages match Kafka's (`DynamicBrokerConfig`).
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,22 @@ use super::topic_policies::TOPIC_POLICIES;
 /// Which brokers a dynamic setting is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DynamicScope {
-    /// All of them: resource BROKER with an empty name.
+    /// All brokers: resource BROKER with an empty name.
     Cluster,
-    /// One of them.
+    /// A single broker.
     Broker,
 }
 
 impl DynamicScope {
-    /// Of stored settings those that count: what the scope may hold and what parses
-    /// (`DynamicBrokerConfig.fromPersistentProps`). A controller that is asked directly stores what no broker checked.
+    /// Returns the stored settings that take effect: those that are allowed in this scope and that parse
+    /// (`DynamicBrokerConfig.fromPersistentProps`). A request sent directly to a controller stores values that no
+    /// broker has validated.
     pub fn usable(self, values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         usable(values, self)
     }
 }
 
-/// Numbers of threads, which may at most double or halve at once.
+/// Thread counts, which one change may at most double or halve.
 const THREAD_COUNTS: [&str; 6] = [
     "num.io.threads",
     "num.network.threads",
@@ -38,8 +39,8 @@ const THREAD_COUNTS: [&str; 6] = [
 ];
 
 impl Config {
-    /// This configuration with the dynamic settings of the cluster and of this broker in place of those it had. What
-    /// may not be set there, or does not parse, is left out.
+    /// Returns this configuration with its cluster-wide and per-broker dynamic settings replaced. Values that are not
+    /// allowed in their scope, or do not parse, are omitted.
     pub fn with_dynamic(&self, cluster: &BTreeMap<String, String>, broker: &BTreeMap<String, String>) -> Config {
         let of_start = self.layers().iter().filter(|layer| layer.source < SettingSource::ClusterDynamic);
         let mut layers: Vec<Layer> = of_start.cloned().collect();
@@ -48,7 +49,7 @@ impl Config {
         self.with_layers(layers)
     }
 
-    /// The settings about logins that were made while running, with their texts.
+    /// Returns the authentication settings that were set dynamically, with their raw values.
     pub fn dynamic_logins(&self) -> BTreeMap<String, String> {
         let is_about_logins = |name: &str| name.contains("sasl.") || name.ends_with("connections.max.reauth.ms");
         let mut values = self.values_of(SettingSource::BrokerDynamic);
@@ -56,8 +57,8 @@ impl Config {
         values
     }
 
-    /// Checks dynamic settings before they are stored: all that the scope will have, not only what changes. The error
-    /// is Kafka's sentence.
+    /// Validates dynamic settings before they are stored. `values` holds all settings that the scope will have, not
+    /// only the changed ones. The error is Kafka's message.
     pub fn check_broker_dynamic(&self, scope: DynamicScope, values: &BTreeMap<String, String>) -> Result<(), String> {
         // As in Kafka, Kafka's own settings are accepted with a listener prefix even if that has no effect.
         let is_strict = |name: &str| listener_key(name).is_none_or(|key| key.starts_with("ottla."));
@@ -98,8 +99,8 @@ impl Config {
         Ok(())
     }
 
-    /// A value set or taken away may make the number in force more than twice or less than half of what it was. Kafka
-    /// hands the sentence to an exception that takes it for a value.
+    /// Checks that setting or deleting a value does not make the effective thread count more than twice or less than
+    /// half of what it was. Kafka passes the message to an exception that formats it as a value.
     fn check_thread_count(&self, next: &Config, name: &str) -> Result<(), String> {
         let count = |config: &Config| config.text_or_default(name).and_then(|text| text.trim().parse::<i64>().ok());
         let (Some(before), Some(after)) = (count(self), count(next)) else { return Ok(()) };
@@ -126,7 +127,8 @@ impl Config {
         Err(wrapped(&why))
     }
 
-    /// Sockets are opened at a start: what would open or close one is refused, and not stored without effect.
+    /// Sockets are opened at startup, so a change that would open or close one is rejected rather than stored without
+    /// effect.
     fn check_listeners(&self, values: &BTreeMap<String, String>) -> Result<(), String> {
         for name in ["listeners", "listener.security.protocol.map"] {
             if values.get(name).is_some_and(|text| Some(text.as_str()) != self.text_or_default(name)) {
@@ -154,7 +156,7 @@ fn check_cordoned(next: &Config) -> Result<(), String> {
     )))
 }
 
-/// The sentence as Kafka's exception has it.
+/// Wraps the message as Kafka's exception does.
 fn wrapped(why: &str) -> String {
     format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {why} for configuration Invalid dynamic \
@@ -162,7 +164,7 @@ fn wrapped(why: &str) -> String {
     )
 }
 
-/// Unknown keys stay and are described, because a plugin of Kafka may know them.
+/// Unknown keys are kept and described, because a Kafka plugin may use them.
 fn usable(values: &BTreeMap<String, String>, scope: DynamicScope) -> BTreeMap<String, String> {
     let keep = |name: &str, text: &str| match broker_row(name) {
         Some(row) => fits(row, name, scope) && row.accepts(text) && only_static(row, text).is_none(),
@@ -172,7 +174,8 @@ fn usable(values: &BTreeMap<String, String>, scope: DynamicScope) -> BTreeMap<St
     kept.map(|(name, text)| (name.clone(), text.clone())).collect()
 }
 
-/// Why a value is not taken over the network, where its sender could have this node's files sent anywhere.
+/// Returns the reason, if any, why a value cannot be set over the network, where the caller could have this node's
+/// files sent anywhere.
 fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
     let is_place =
         row.name.starts_with("sasl.oauthbearer.") && [".url", ".file"].iter().any(|end| row.name.ends_with(end));
@@ -186,10 +189,10 @@ fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
     )
 }
 
-/// The settings of one listener that may be set for all brokers (`DynamicBrokerConfig.CLUSTER_LEVEL_LISTENER_CONFIGS`).
+/// The per-listener settings that may be set cluster-wide (`DynamicBrokerConfig.CLUSTER_LEVEL_LISTENER_CONFIGS`).
 const OF_ANY_LISTENER: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
-/// True if the scope may hold the key. What is set for one listener is set for one broker, but for its limits.
+/// True if the key is allowed in the scope. Per-listener settings are per-broker, except for listener limits.
 fn fits(row: &SettingRow, name: &str, scope: DynamicScope) -> bool {
     if let Some(key) = listener_key(name) {
         return scope == DynamicScope::Broker || OF_ANY_LISTENER.contains(&key);

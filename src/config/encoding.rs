@@ -1,10 +1,10 @@
-//! Text files as editors and other systems save them.
+//! Decodes text files in the encodings that editors and other systems use.
 //!
-//! Invariants: pure. Valid UTF-8 stays what it is, and every other byte is Latin-1, as Java reads properties: no byte
-//! of a comment stops a start. A byte order mark is never part of the text. UTF-16 is read if it says so, or if it
-//! cannot be anything else.
+//! Invariants: pure. Valid UTF-8 is unchanged, and every other byte is read as Latin-1, as Java reads properties, so no
+//! byte in a comment can fail startup. A byte order mark is never part of the text. A file is read as UTF-16 if it has
+//! that byte order mark, or if it cannot be anything else.
 
-/// The text of a file. The error says how the file is encoded and what to do.
+/// Decodes a file's contents. The error states the file's encoding and the remedy.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
         [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => {
@@ -21,7 +21,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// What is not UTF-8 is taken byte by byte: a file may be put together from several, or edited on two systems.
+/// Decodes invalid UTF-8 byte by byte, because a file may be concatenated from several files or edited on two systems.
 fn from_bytes(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -40,7 +40,8 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> 
     }
 }
 
-/// Text with zero bytes, the first of them at `first`. In UTF-16, they are one half of each plain letter.
+/// Decodes text that contains NUL bytes, the first at index `first`. In UTF-16, one byte of each ASCII character is
+/// NUL.
 fn without_mark(bytes: &[u8], first: usize) -> Result<String, String> {
     let unit = if first % 2 == 1 { u16::from_le_bytes } else { u16::from_be_bytes };
     let is_plain = |c: char| matches!(c, ' '..='~' | '\t' | '\r' | '\n');

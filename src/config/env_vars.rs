@@ -1,16 +1,16 @@
-//! Settings in the environment, by the rules of Kafka's official container image (`KafkaDockerWrapper`).
+//! Settings from environment variables, following the rules of Kafka's official container image (`KafkaDockerWrapper`).
 //!
-//! `KAFKA_CFG_*` means the same as `KAFKA_*`: compose files that were written for Bitnami's images have it.
+//! `KAFKA_CFG_*` is equivalent to `KAFKA_*`, because Compose files written for Bitnami's images use it.
 //!
-//! Invariants: pure; the environment arrives as a list. The image writes values into a properties file, so a backslash
-//! is an escape in them. If both forms set a key, `KAFKA_*` wins.
+//! Invariants: pure; the environment is passed in as a list. The image writes values into a properties file, so a
+//! backslash in a value is an escape character. If both forms set a key, `KAFKA_*` wins.
 
 use std::collections::BTreeMap;
 
 use super::table::broker_row;
 use super::{bitnami, properties};
 
-/// Variables that begin like settings and are read by the image's scripts instead.
+/// Variables that have the prefix of a setting but are read by the image's scripts instead.
 const EXCLUDED: [&str; 20] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
@@ -28,7 +28,7 @@ const EXCLUDED: [&str; 20] = [
     "KAFKA_SSL_KEY_CREDENTIALS",
     "KAFKA_SSL_TRUSTSTORE_FILENAME",
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
-    // Of Bitnami's images: the id of the cluster, and that there is no ZooKeeper.
+    // From Bitnami's images: the cluster ID, and the switch that disables ZooKeeper.
     "KAFKA_KRAFT_CLUSTER_ID",
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_CREATE_TOPICS",
@@ -45,27 +45,28 @@ pub struct Variable {
     pub value: String,
 }
 
-/// The id that a new cluster is to have; an empty variable says nothing.
+/// Returns the ID for a new cluster. Empty variables are ignored.
 pub fn cluster_id(environment: &[(String, String)]) -> Option<String> {
     let value = |wanted: &str| environment.iter().find(|(name, value)| name == wanted && !value.is_empty());
     CLUSTER_IDS.into_iter().find_map(value).map(|(_, value)| value.clone())
 }
 
-/// The variables in which the tier may be told to find its credentials.
+/// The cloud provider variables from which the tier can be configured to read its credentials.
 pub(super) fn of_clouds(environment: &[(String, String)]) -> BTreeMap<String, String> {
     let is_of_a_cloud = |name: &str| ["AWS_", "AZURE_", "GOOGLE_"].iter().any(|prefix| name.starts_with(prefix));
     environment.iter().filter(|(name, value)| is_of_a_cloud(name) && !value.is_empty()).cloned().collect()
 }
 
-/// The defaults that differ in a container, which the image announces with `OTTLA_IN_CONTAINER=true`: no probe and no
-/// Prometheus reaches its 127.0.0.1. They stay defaults, so a port that is taken does not end the start.
+/// The defaults that differ in a container, which the image signals with `OTTLA_IN_CONTAINER=true`. Probes and
+/// Prometheus cannot reach a container's 127.0.0.1. The values remain defaults, so a port that is in use does not fail
+/// startup.
 pub fn defaults(environment: &[(String, String)]) -> BTreeMap<String, String> {
     let in_container = environment.iter().any(|(name, value)| name == "OTTLA_IN_CONTAINER" && value == "true");
     in_container.then(|| ("ottla.metrics.listener".to_owned(), "0.0.0.0:9404".to_owned())).into_iter().collect()
 }
 
-/// The settings that `environment` contains. If it says what to advertise and not where to listen, the broker listens
-/// on the advertised ports of every interface.
+/// Returns the settings in `environment`. If it sets advertised listeners but no listeners, the broker listens on the
+/// advertised ports on every interface.
 pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Variable>, String> {
     let mut settings: BTreeMap<String, Variable> = BTreeMap::new();
     let (synonyms, own): (Vec<_>, Vec<_>) = environment.iter().partition(|(name, _)| name.starts_with(SYNONYM));
@@ -84,7 +85,7 @@ pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Var
     Ok(settings)
 }
 
-/// One line for each setting whose variable loses a backslash that escapes nothing, as in `\w`.
+/// Returns a warning for each setting whose variable loses a backslash that escapes nothing, as in `\w`.
 pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
     let drops = |value: &str| {
         let value = value.replace(r"\\", "");
@@ -106,7 +107,8 @@ pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
 
 const SYNONYM: &str = "KAFKA_CFG_";
 
-/// The key that a variable sets: `KAFKA_` or `KAFKA_CFG_` goes, `_` stands for `.`, `__` for `_`, and `___` for `-`.
+/// The key that a variable sets: the prefix `KAFKA_` or `KAFKA_CFG_` is removed, `_` stands for `.`, `__` for `_`, and
+/// `___` for `-`.
 fn setting_name(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(SYNONYM).or_else(|| variable.strip_prefix("KAFKA_"))?;
     if EXCLUDED.contains(&variable) || bitnami::is_own_variable(variable) {
@@ -114,12 +116,12 @@ fn setting_name(variable: &str) -> Option<String> {
     }
     // The order of these replacements is the image's; it decides what a run of four or more underscores means.
     let key = name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
-    // Bitnami's image knows the two listeners that have an underscore in their names.
+    // Bitnami's image special-cases the two listeners that have an underscore in their names.
     let joined = key.replace(".sasl.ssl.", ".sasl_ssl.").replace(".sasl.plaintext.", ".sasl_plaintext.");
     Some(if variable.starts_with(SYNONYM) && broker_row(&joined).is_some() { joined } else { key })
 }
 
-/// True for what Kubernetes tells every pod of a Service whose name begins with `kafka`.
+/// True for the variables that Kubernetes injects into every pod for a Service whose name begins with `kafka`.
 fn is_of_a_service(variable: &str, value: &str) -> bool {
     let is_numbered = |(_, rest): (&str, &str)| rest.starts_with(|next: char| next.is_ascii_digit());
     variable.ends_with("_SERVICE_HOST")

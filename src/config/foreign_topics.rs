@@ -1,13 +1,14 @@
-//! Topic settings of Redpanda, Confluent and Kafka 3. A value that asks for nothing is stored and described unchanged,
-//! so that a topic's definition moves as it is. Any other is rejected with the name of Ottla's setting. Pure.
+//! Topic settings from Redpanda, Confluent and Kafka 3. A value that requests no special behaviour is stored and
+//! described unchanged, so that topic definitions migrate as they are. Any other value is rejected with the name of
+//! Ottla's setting. Pure.
 
 use super::table::TopicSettings;
 
-/// The values of a key that change nothing here.
+/// The values of a key that have no effect in Ottla.
 enum Harmless {
     Any,
     OneOf(&'static [&'static str]),
-    /// Any while the topic is not tiered; else only one that sets no limit.
+    /// Any value if the topic is not tiered; otherwise only a value that sets no limit.
     Untiered,
 }
 
@@ -18,7 +19,7 @@ const TIERING: &str = "set remote.storage.enable=true instead";
 const LOCAL_MS: &str = "set local.retention.ms instead";
 const LOCAL_BYTES: &str = "set local.retention.bytes instead";
 
-/// Each key, with what to do about another value.
+/// Each key, with its harmless values and the advice for any other value.
 const OF_VENDORS: [(&str, Harmless, &str); 17] = [
     ("redpanda.remote.write", OFF, TIERING),
     ("redpanda.remote.read", OFF, TIERING),

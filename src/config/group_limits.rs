@@ -1,6 +1,7 @@
-//! What the broker's settings of groups demand of each other (Kafka's `GroupCoordinatorConfig` and `ShareGroupConfig`).
+//! Constraints between the broker's group settings (Kafka's `GroupCoordinatorConfig` and `ShareGroupConfig`).
 //!
-//! Invariants: pure. Nothing is demanded that Kafka does not demand, so whatever starts there starts here.
+//! Invariants: pure. No constraint is stricter than Kafka's, so any configuration that starts on Kafka also starts on
+//! Ottla.
 
 use super::table::BrokerSettings;
 
@@ -14,7 +15,7 @@ macro_rules! ascending {
     };
 }
 
-/// What must hold, and what to say if it does not.
+/// Returns, for each constraint, whether it holds and the message to report if it does not.
 pub(super) fn demands(broker: &BrokerSettings) -> Vec<(bool, String)> {
     let chains = ascending! { broker:
         group_consumer_min_heartbeat_interval_ms, group_consumer_heartbeat_interval_ms,

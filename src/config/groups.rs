@@ -1,7 +1,7 @@
-//! Settings of groups (resource GROUP, KIP-848, KIP-932, KIP-1071): their own values over the broker's defaults.
+//! Group settings (resource GROUP, KIP-848, KIP-932, KIP-1071): per-group overrides on top of the broker's defaults.
 //!
-//! Invariants: pure. A group need not exist to have settings. A value that no longer lies within the broker's bounds
-//! counts as the nearest bound, as in Kafka (`GroupConfig.evaluate`). Errors are worded as Kafka's (`GroupConfig`).
+//! Invariants: pure. A group need not exist to have settings. A value that is no longer within the broker's bounds is
+//! clamped to the nearest bound, as in Kafka (`GroupConfig.evaluate`). Error messages match Kafka's (`GroupConfig`).
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use super::layers::{Config, SettingSource};
 use super::rules::duration_ms;
 use super::table::{BrokerSettings, GROUP_ROWS, GroupSettings, SettingRow, group_row};
 
-/// A value that the broker's settings give.
+/// Reads a limit from the broker's settings.
 type Limit = fn(&BrokerSettings) -> i32;
 
-/// One number that the broker bounds.
+/// A numeric group setting with bounds set by the broker.
 struct Bound {
     key: &'static str,
     value: fn(&mut GroupSettings) -> &mut i32,
@@ -83,7 +83,7 @@ static BOUNDS: &[Bound] = &[
 pub enum OffsetReset {
     Earliest,
     Latest,
-    /// With records that are younger.
+    /// At the first record younger than this duration.
     Ago {
         ms: i64,
     },
@@ -101,7 +101,7 @@ impl GroupSettings {
 }
 
 impl Config {
-    /// The settings of a group with these values of its own, within the broker's bounds.
+    /// Returns a group's settings with `overrides` applied and clamped to the broker's bounds.
     pub fn group(&self, overrides: &BTreeMap<String, String>) -> GroupSettings {
         let mut group = self.unbounded_group(overrides);
         for bound in BOUNDS.iter().filter(|bound| overrides.contains_key(bound.key)) {
@@ -120,7 +120,7 @@ impl Config {
         GroupSettings::read(&|name: &str| self.own_or_inherited(group_row(name)?, overrides))
     }
 
-    /// Checks all values that a group will have of its own; the error is Kafka's sentence for INVALID_CONFIG.
+    /// Validates the complete set of overrides that a group will have. The error is Kafka's message for INVALID_CONFIG.
     pub fn check_group(&self, overrides: &BTreeMap<String, String>) -> Result<(), String> {
         if let Some(name) = overrides.keys().find(|name| group_row(name).is_none()) {
             return Err(format!("Unknown group config name: {name}"));
@@ -178,7 +178,7 @@ impl Config {
         }
     }
 
-    /// Every setting of a group with these values of its own, as DescribeConfigs answers.
+    /// Describes every setting of a group with these overrides, for DescribeConfigs.
     pub fn describe_group(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let describe = |row: &'static SettingRow| {
             let mut described = self.describe_own(row, overrides, SettingSource::Group);

@@ -1,24 +1,24 @@
-//! The values of security settings that Kafka hands to Java unchecked: names of classes, algorithms and protocols.
+//! The supported values of security settings that Kafka passes to Java unchecked: class, algorithm and protocol names.
 //!
-//! Kafka runs such a class or does not start. Invariants: pure. A value that is not listed here is refused wherever it
-//! is set, because to go on without it could admit clients that Kafka keeps out.
+//! Kafka either runs such a class or fails to start. Invariants: pure. A value that is not listed here is rejected
+//! wherever it is set, because ignoring it could admit clients that Kafka would keep out.
 
 use super::listeners::SecurityProtocol;
 use super::value::SettingValue;
 
-/// The authorizer of Kafka that is built in.
+/// Kafka's standard authorizer, which is built into Ottla.
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 const SECURITY: &str = "org.apache.kafka.common.security.";
 const STORES: &[&str] = &["JKS", "PKCS12", "PEM", "JCEKS"];
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
 
-/// What a setting may be.
+/// The supported values of a setting.
 enum Honourable {
-    /// Classes that are built in; a name that begins with a dot lies below [`SECURITY`].
+    /// Built-in classes. A name that begins with a dot is relative to [`SECURITY`].
     Classes(&'static [&'static str]),
     Words(&'static [&'static str]),
-    /// Names of Java's algorithms, in small letters or capitals.
+    /// Java algorithm names, matched case-insensitively.
     AnyCase(&'static [&'static str]),
     CipherSuites,
 }
@@ -27,7 +27,7 @@ use Honourable::{AnyCase, CipherSuites, Classes, Words};
 
 fn honourable(key: &str) -> Option<Honourable> {
     Some(match key {
-        // The two of ZooKeeper's time have the same rules.
+        // The two ZooKeeper-era authorizers follow the same rules.
         "authorizer.class.name" => Classes(&[
             STANDARD_AUTHORIZER,
             "kafka.security.authorizer.AclAuthorizer",
@@ -93,7 +93,8 @@ fn honourable(key: &str) -> Option<Honourable> {
     })
 }
 
-/// True for the usual mistakes with which Kafka starts while the setting is unused. Where it is used, they fail.
+/// True for common mistakes that Kafka tolerates at startup while the setting is unused. They fail where the setting is
+/// used.
 fn is_usual_mistake(key: &str, word: &str) -> bool {
     match key {
         "ssl.endpoint.identification.algorithm" => ["none", "\"\"", "''"].contains(&word.to_lowercase().as_str()),
@@ -104,7 +105,7 @@ fn is_usual_mistake(key: &str, word: &str) -> bool {
     }
 }
 
-/// Refuses a value of `key` that cannot be honoured. `name` is the key as it was written, with its listener.
+/// Rejects an unsupported value of `key`. `name` is the key as written, including its listener prefix.
 pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), String> {
     let Some(honourable) = honourable(key) else { return Ok(()) };
     let words = match value {

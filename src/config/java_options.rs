@@ -1,11 +1,12 @@
-//! The `-Dname=value` options that Kafka's scripts hand to Java, and the proxy that they or the environment name.
+//! The `-Dname=value` options that Kafka's scripts pass to Java, and the proxy that these options or the environment
+//! specify.
 //!
-//! Invariants: pure. Of two options with one name the later wins, in the order in which Java would see them.
+//! Invariants: pure. If two options have the same name, the later one wins, in the order in which Java would see them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The variables whose words reach the command line of Kafka's JVM, the weakest first.
+/// The variables whose contents reach the command line of Kafka's JVM, lowest precedence first.
 const VARIABLES: [&str; 9] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -18,11 +19,11 @@ const VARIABLES: [&str; 9] = [
     "_JAVA_OPTIONS",
 ];
 
-/// Java's system properties, as far as the environment sets them.
+/// The Java system properties that the environment sets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct JavaOptions {
     properties: BTreeMap<String, String>,
-    /// `http_proxy`, `https_proxy` and `no_proxy`, by their names in small letters.
+    /// `http_proxy`, `https_proxy` and `no_proxy`, keyed by their lower-case names.
     proxy_variables: BTreeMap<String, String>,
     security_variables: BTreeMap<String, String>,
 }
@@ -44,7 +45,8 @@ impl fmt::Debug for JavaOptions {
 pub struct Proxy {
     /// `[user:password@]host:port`.
     pub address: String,
-    /// True if only a variable names it. Kafka ignores these, so its settings may count on a direct connection.
+    /// True if only an environment variable names the proxy. Kafka ignores these variables, so a Kafka configuration
+    /// may rely on a direct connection.
     pub is_optional: bool,
 }
 
@@ -56,7 +58,7 @@ impl JavaOptions {
         for word in VARIABLES.into_iter().filter_map(value).flat_map(str::split_whitespace) {
             let Some(option) = word.trim_start_matches(['"', '\'']).strip_prefix("-D") else { continue };
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
-            // Quotes reach a variable from a compose file: around the value, or around all options.
+            // A Compose file can leave quotes in a variable, around one value or around all options.
             options.properties.insert(name.to_owned(), value.trim_matches(['"', '\'']).to_owned());
         }
         for name in ["http_proxy", "https_proxy", "no_proxy"] {
@@ -75,18 +77,19 @@ impl JavaOptions {
         self.properties.get(name).map(String::as_str)
     }
 
-    /// The file of login settings. Java takes it as a path or as a `file:` address, with a second `=` in front or not.
+    /// The path of the JAAS file. Java accepts a path or a `file:` URL, optionally preceded by a second `=`.
     pub fn login_file(&self) -> Option<&str> {
         let named = self.value(LOGIN_FILE)?.trim_start_matches('=').trim_matches(['"', '\'']);
         Some(file_of_url(named).unwrap_or(named))
     }
 
-    /// Names the file of login settings.
+    /// Sets the path of the JAAS file.
     pub(super) fn set_login_file(&mut self, path: String) {
         self.properties.insert(LOGIN_FILE.to_owned(), path);
     }
 
-    /// The proxy for an address of `scheme`, which is `http` or `https`. This machine is reached without one.
+    /// Returns the proxy for a URL with `scheme`, which is `http` or `https`. The local machine is reached without a
+    /// proxy.
     pub fn proxy_for(&self, scheme: &str, host: &str) -> Option<Proxy> {
         let host = host.to_lowercase();
         let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
@@ -94,7 +97,7 @@ impl JavaOptions {
             let port =
                 self.value(&format!("{scheme}.proxyPort")).unwrap_or(if scheme == "https" { "443" } else { "80" });
             let is_direct = match self.value("http.nonProxyHosts") {
-                // That is how Java is told to use the proxy for this machine, too.
+                // An empty list tells Java to use the proxy for the local machine too.
                 Some("") => false,
                 list => is_local || list.unwrap_or_default().to_lowercase().split('|').any(|one| fits(one, &host)),
             };

@@ -1,19 +1,19 @@
-//! Regular expressions as `java.util.regex` reads them, written anew for the engine that is built in.
+//! Translates `java.util.regex` patterns for the built-in regex engine.
 //!
-//! Invariants: pure. A pattern means what it means in Java, or it is refused: `\w`, `\d`, `\s` and the POSIX classes
-//! are ASCII, and a dot is no line end.
+//! Invariants: pure. A pattern either has the same meaning as in Java or is rejected: `\w`, `\d`, `\s` and the POSIX
+//! classes are ASCII-only, and a dot does not match a line terminator.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
 use fancy_regex::{Regex, RegexBuilder};
 
-/// A pattern of Java.
+/// A compiled Java regular expression.
 #[derive(Clone, Debug)]
 pub struct JavaPattern {
     anywhere: Regex,
     whole: Regex,
-    /// `(?i)` without `u`: only ASCII letters have another case.
+    /// `(?i)` without `u`: case folding applies only to ASCII letters.
     folds_ascii: bool,
 }
 
@@ -25,7 +25,7 @@ pub enum Replacement {
 }
 
 impl JavaPattern {
-    /// The error says what is not understood.
+    /// Compiles a pattern. The error describes the invalid or unsupported syntax.
     pub fn new(pattern: &str) -> Result<JavaPattern, String> {
         JavaPattern::compile(pattern, &|text| Regex::new(text).map_err(|why| why.to_string()))
     }
@@ -38,16 +38,16 @@ impl JavaPattern {
         Ok(JavaPattern { anywhere, whole, folds_ascii: flags.contains('i') && !flags.contains('u') })
     }
 
-    /// True if the whole text fits; `None` if that cannot be told.
+    /// True if the whole text matches; `None` if that cannot be determined.
     pub fn matches(&self, text: &str) -> Option<bool> {
-        // The engine takes the long s and the sign for Kelvin for an s and a k, and Java does not.
+        // The engine folds the long s and the Kelvin sign to s and k, but Java does not.
         if self.folds_ascii && text.contains(['\u{17f}', '\u{212a}']) {
             return None;
         }
         self.whole.is_match(text).ok()
     }
 
-    /// How many groups it has.
+    /// The number of capture groups.
     pub fn groups(&self) -> usize {
         self.anywhere.captures_len() - 1
     }
@@ -57,7 +57,8 @@ impl JavaPattern {
         self.anywhere.capture_names().position(|one| one == Some(name))
     }
 
-    /// `String.replaceAll`, which also finds the empty match right behind another; `None` if the search takes too long.
+    /// Equivalent to `String.replaceAll`, which also finds an empty match directly after another match. `None` if the
+    /// search takes too long.
     pub fn replace_all(&self, text: &str, replacement: &[Replacement]) -> Option<String> {
         self.replace(text, replacement, true)
     }
@@ -89,8 +90,8 @@ pub fn java_replace_first(pattern: &JavaPattern, text: &str, replacement: &[Repl
     pattern.replace(text, replacement, false)
 }
 
-/// As [`JavaPattern::new`], but each of its automata and their caches takes at most `bytes`, and a match that
-/// backtracks more than any pattern for names should has no result.
+/// Like [`JavaPattern::new`], but limits each automaton and cache to `bytes`. A match that backtracks more than any
+/// pattern for names should need returns no result.
 pub fn java_pattern_within(pattern: &str, bytes: usize) -> Result<JavaPattern, String> {
     JavaPattern::compile(pattern, &|text| {
         let built = RegexBuilder::new(text)
@@ -105,7 +106,7 @@ pub fn java_pattern_within(pattern: &str, bytes: usize) -> Result<JavaPattern, S
 const WORD: &str = "a-zA-Z0-9_";
 const SPACE: &str = r"\x20\t-\r";
 
-/// Java's classes with a name that the engine lacks or reads as Unicode.
+/// Java's named character classes that the engine lacks or interprets as Unicode.
 const POSIX: [(&str, &str); 13] = [
     ("Lower", "a-z"),
     ("Upper", "A-Z"),
@@ -149,12 +150,12 @@ impl JavaSyntax<'_> {
                 ':' if self.depth > 1 && self.text.trim_end_matches('^').ends_with('[') => {
                     return Err(r"Java regular expressions do not support [:alpha:] classes; use \p{Alpha}".into());
                 }
-                // In brackets the engine has operators that begin with these.
+                // Inside a character class, the engine has operators that begin with these characters.
                 '~' if self.depth > 0 => self.literal(letter),
                 '-' if self.depth > 0 && self.text.ends_with([']', '-']) => self.literal(letter),
                 '.' if self.depth == 0 && !flags.contains('s') => self.class(r"\n\r\x{85}\x{2028}\x{2029}", true),
                 '(' if self.depth == 0 && self.left.next_if_eq(&'?').is_some() => flags += &self.flags()?,
-                // Without the flag u, Java knows the other case of ASCII only.
+                // Without the `u` flag, Java folds case only for ASCII.
                 _ if !letter.is_ascii() && flags.contains('i') && !flags.contains('u') => match self.depth {
                     0 => self.text.push_str(&format!("(?-i:{letter})")),
                     _ => return Err(format!("to match {letter} in a character class regardless of case, use (?iu)")),
@@ -165,7 +166,7 @@ impl JavaSyntax<'_> {
         Ok(flags)
     }
 
-    /// What follows `(?`.
+    /// Translates the flags after `(?`.
     fn flags(&mut self) -> Result<String, String> {
         let flags = self.take_while(|letter| letter.is_ascii_alphabetic() || letter == '-', usize::MAX);
         if let Some(unknown) = flags.chars().find(|flag| !"imsxu-".contains(*flag)) {
@@ -176,7 +177,7 @@ impl JavaSyntax<'_> {
         Ok(flags)
     }
 
-    /// What follows a backslash.
+    /// Translates the escape sequence after a backslash.
     fn escape(&mut self) -> Result<(), String> {
         let letter = self.left.next().ok_or("the pattern ends with a backslash")?;
         let is_negated = letter.is_ascii_uppercase();
@@ -209,7 +210,7 @@ impl JavaSyntax<'_> {
         Ok(())
     }
 
-    /// What follows `\p`.
+    /// Translates the class name after `\p`.
     fn named_class(&mut self, is_negated: bool) {
         let name = match self.left.next_if_eq(&'{') {
             Some(_) => self.left.by_ref().take_while(|letter| *letter != '}').collect(),

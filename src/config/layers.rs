@@ -1,8 +1,8 @@
-//! The layers that can set a value, and the resulting configuration.
+//! The configuration layers that can set a value, and the resulting configuration.
 //!
-//! Invariants: pure. The later layer wins: default < file < environment < command line < cluster-wide dynamic < dynamic
-//! of this broker. A [`Config`] never changes; a new one takes its place. Values of static layers were checked when
-//! they were loaded, values of dynamic layers when they were added, so every text that counts parses.
+//! Invariants: pure. The later layer wins: default < file < environment < command line < cluster-wide dynamic <
+//! per-broker dynamic. A [`Config`] is immutable and is replaced on every change. Values of static layers are validated
+//! when they are loaded, and values of dynamic layers when they are added, so every effective value parses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -33,20 +33,20 @@ pub enum SettingSource {
     Environment,
     /// The command line.
     Override,
-    /// A cluster-wide setting made while running (resource BROKER with an empty name).
+    /// A cluster-wide dynamic setting (resource BROKER with an empty name).
     ClusterDynamic,
-    /// A setting of this broker made while running.
+    /// A per-broker dynamic setting.
     BrokerDynamic,
     /// A setting of a topic.
     Topic,
-    /// A setting of a subscription to clients' metrics.
+    /// A setting of a client metrics subscription.
     Subscription,
     /// A setting of a group.
     Group,
 }
 
 impl SettingSource {
-    /// The number in DescribeConfigs (`DescribeConfigsResponse.ConfigSource`).
+    /// The protocol code in DescribeConfigs (`DescribeConfigsResponse.ConfigSource`).
     pub const fn code(self) -> i8 {
         match self {
             SettingSource::Topic => 1,
@@ -59,7 +59,7 @@ impl SettingSource {
         }
     }
 
-    /// True for a source that is read once, at a start.
+    /// True for a source that is read once, at startup.
     pub const fn is_static(self) -> bool {
         matches!(self, SettingSource::File | SettingSource::Environment | SettingSource::Override)
     }
@@ -81,16 +81,16 @@ impl fmt::Display for SettingSource {
     }
 }
 
-/// What a broker is started with.
+/// The configuration inputs at broker startup.
 #[derive(Clone, Default, Debug)]
 pub struct Sources {
     /// The file's path, for messages, and its text.
     pub file: Option<(PathBuf, String)>,
-    /// The whole environment; what is no setting is left alone.
+    /// The whole environment. Variables that are not settings are ignored.
     pub env: Vec<(String, String)>,
     /// `--override key=value`, in their order.
     pub overrides: Vec<(String, String)>,
-    /// Reads the files that `config.providers` look in; `None`: there are none.
+    /// Reads the files that `config.providers` refer to. With `None`, no files are available.
     pub read_text: Option<ReadText>,
 }
 
@@ -102,7 +102,7 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
-/// Why a broker does not start: every reason that was found.
+/// All the configuration problems that prevent a broker from starting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigError {
     pub problems: Vec<String>,
@@ -129,7 +129,7 @@ pub(super) struct Layer {
     pub(super) values: BTreeMap<String, String>,
 }
 
-/// A snapshot of all settings: texts with their sources, and typed.
+/// A snapshot of all settings, both as raw values with their sources and as typed values.
 #[derive(Clone)]
 pub struct Config {
     layers: Vec<Layer>,
@@ -139,19 +139,19 @@ pub struct Config {
     found: Arc<FoundAtStart>,
 }
 
-/// What a start has found beside the settings.
+/// What was found at startup in addition to the settings.
 struct FoundAtStart {
     java: JavaOptions,
     cloud_variables: BTreeMap<String, String>,
     first_users: Vec<FirstUser>,
-    /// The keys that follow from Bitnami's variables.
+    /// The keys derived from Bitnami's variables.
     derived: BTreeSet<String>,
     providers: Providers,
     /// The settings of key stores and trust stores that have placeholders, as they were written.
     store_placeholders: BTreeMap<String, String>,
 }
 
-// The texts contain passwords.
+// The raw values contain passwords.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Config").field("listeners", &self.listeners).finish_non_exhaustive()
@@ -159,13 +159,13 @@ impl fmt::Debug for Config {
 }
 
 impl Config {
-    /// Reads, checks and layers what a broker is started with.
+    /// Reads, validates and layers the startup configuration.
     pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
         let machine = Machine::reading(sources.read_text);
         Config::load_on(sources, machine)
     }
 
-    /// As [`Config::load`], and `machine` reads what the settings and variables name.
+    /// Like [`Config::load`], but uses `machine` to read whatever the settings and variables refer to.
     pub fn load_on(sources: Sources, machine: Machine) -> Result<Loaded, ConfigError> {
         let environment = sources.env.clone();
         let (mut layers, origins, of_registry) = static_layers(sources)?;
@@ -215,12 +215,12 @@ impl Config {
         &self.listeners
     }
 
-    /// True if a listener is to be advertised under the name of this machine; see [`Config::with_host_name`].
+    /// True if a listener must be advertised under this machine's host name; see [`Config::with_host_name`].
     pub fn needs_host_name(&self) -> bool {
         self.listeners.iter().any(|listener| listener.by_host_name)
     }
 
-    /// The same settings, with the name of this machine in the advertised listeners that need it.
+    /// Returns the same settings with this machine's host name filled into the advertised listeners that need it.
     pub fn with_host_name(mut self, name: &str) -> Config {
         let mut listeners = self.listeners.to_vec();
         for listener in listeners.iter_mut().filter(|listener| listener.by_host_name) {
@@ -239,7 +239,7 @@ impl Config {
 
     /// The voters of `controller.quorum.voters`.
     pub fn voters(&self) -> Vec<Voter> {
-        // Entries that do not parse were refused as values.
+        // Entries that do not parse were already rejected by validation.
         rules::parse_voters(&self.broker.controller_quorum_voters).unwrap_or_default()
     }
 
@@ -254,36 +254,37 @@ impl Config {
         entries.filter_map(|entry| rules::host_port(entry)).map(|(host, port)| (host.to_owned(), port)).collect()
     }
 
-    /// The name of the listener that brokers use among themselves.
+    /// The name of the inter-broker listener.
     pub fn inter_broker_listener(&self) -> String {
         listeners::inter_broker_name(&self.broker)
     }
 
-    /// A number set for one listener, as `listener.name.<name in small letters>.<key>`; `None` if nothing sets it.
+    /// A number set for one listener as `listener.name.<lowercase name>.<key>`; `None` if it is not set.
     pub fn of_listener(&self, listener: &str, key: &str) -> Option<i32> {
         let text = self.text(&format!("listener.name.{}.{key}", listener.to_lowercase()))?;
         text.trim().parse().ok()
     }
 
-    /// The settings in force on one listener, and for one mechanism of SASL there. Security reads only these types.
+    /// The effective settings for one listener and, optionally, one of its SASL mechanisms. Security code reads only
+    /// these typed settings.
     pub fn on_listener(&self, listener: &str, mechanism: Option<&str>) -> BrokerSettings {
         BrokerSettings::read(&|key: &str| self.for_listener(listener, mechanism, key).map(str::to_owned))
     }
 
-    /// The text of a key for one listener, and for one mechanism of SASL there: the closest that is set, else that of
-    /// the key itself, else its default.
+    /// The raw value of a key for one listener and, optionally, one of its SASL mechanisms. The most specific value
+    /// that is set wins, then the unprefixed key, then its default.
     pub fn for_listener(&self, listener: &str, mechanism: Option<&str>, key: &str) -> Option<&str> {
         let of_mechanism = mechanism.and_then(|mechanism| self.text(&own_key(listener, Some(mechanism), key)));
         let text = of_mechanism.or_else(|| self.text(&own_key(listener, None, key)));
         text.or_else(|| self.text_or_default(key)).map(trim)
     }
 
-    /// True if the key is set for this very listener, or for this very mechanism there.
+    /// True if the key is set specifically for this listener, or for this mechanism on it.
     pub fn is_set_on(&self, listener: &str, mechanism: Option<&str>, key: &str) -> bool {
         self.is_set(&own_key(listener, mechanism, key))
     }
 
-    /// What a listener speaks, also one of other nodes; `None` if nothing says so.
+    /// The security protocol of a listener, including one that only other nodes have; `None` if none is configured.
     pub fn protocol_of(&self, listener: &str) -> Option<SecurityProtocol> {
         listeners::protocol_of(&self.broker, &|key: &str| self.is_set(key), listener)
     }
@@ -293,17 +294,17 @@ impl Config {
         self.java().login_file()
     }
 
-    /// What `KAFKA_OPTS` and its like say.
+    /// The Java options from `KAFKA_OPTS` and similar variables.
     pub fn java(&self) -> &JavaOptions {
         &self.found.java
     }
 
-    /// A variable of the tools of AWS, Azure or Google, unless it is empty.
+    /// An AWS, Azure or Google environment variable, unless it is empty.
     pub fn cloud_variable(&self, name: &str) -> Option<&str> {
         self.found.cloud_variables.get(name).map(String::as_str)
     }
 
-    /// The users of SCRAM that a new cluster begins with.
+    /// The SCRAM users that are created with a new cluster.
     pub fn first_users(&self) -> &[FirstUser] {
         &self.found.first_users
     }
@@ -313,7 +314,8 @@ impl Config {
         startup::is_alone(&self.broker)
     }
 
-    /// The same settings, with the keys, certificates and their passwords that providers give now. May block.
+    /// Returns the same settings with keys, certificates and their passwords reloaded from the config providers. May
+    /// block.
     pub fn with_stores_read_again(&self) -> Result<Config, String> {
         let mut values = self.found.store_placeholders.clone();
         if values.is_empty() {
@@ -325,7 +327,7 @@ impl Config {
         Ok(self.with_layers(layers))
     }
 
-    /// True if something other than the default gives the key its value, even if it gives the same value.
+    /// True if the key is set explicitly, even if to its default value.
     pub fn is_set(&self, name: &str) -> bool {
         self.source_of(name) != SettingSource::Default
     }
@@ -336,7 +338,7 @@ impl Config {
         layer.map_or(SettingSource::Default, |layer| layer.source)
     }
 
-    /// Other layers, weakest first, with what was found at the start.
+    /// Returns a configuration with different layers, lowest precedence first, keeping what was found at startup.
     pub(super) fn with_layers(&self, layers: Vec<Layer>) -> Config {
         let listeners = self.listeners.clone();
         let found = self.found.clone();
@@ -344,7 +346,7 @@ impl Config {
         Config { broker, later, layers, listeners, found }
     }
 
-    /// True if the schema registry gets this kind of security from the broker.
+    /// True if the schema registry inherits this kind of security from the broker.
     fn gives_registry(&self, protection: Protection) -> bool {
         let named = &self.broker.ottla_http_login_listeners;
         let is_named = |name: &str| named.is_empty() || named.iter().any(|one| one.eq_ignore_ascii_case(name));
@@ -359,10 +361,10 @@ impl Config {
         }
     }
 
-    /// One line for each listener of SASL_SSL to which `ssl.client.auth` seems to apply, and does not.
+    /// Returns a warning for each SASL_SSL listener to which `ssl.client.auth` appears to apply but does not.
     fn without_certificates(&self) -> impl Iterator<Item = String> {
         const KEY: &str = "ssl.client.auth";
-        // Bitnami's image sets it by itself.
+        // Bitnami's image sets this key automatically.
         let is_asked_for = self.broker.ssl_client_auth != ClientCertificates::None && !self.found.derived.contains(KEY);
         let listeners =
             self.listeners.iter().filter(move |one| is_asked_for && one.protocol == SecurityProtocol::SaslSsl);
@@ -371,7 +373,8 @@ impl Config {
         })
     }
 
-    /// One line for each setting of a listener that does not exist: it may have been meant to protect one that does.
+    /// Returns a warning for each setting of a nonexistent listener, because it may have been meant to protect an
+    /// existing one.
     fn for_no_listener(&self, origins: &Origins) -> Vec<String> {
         let is_lost = |name: &str| {
             let listener = name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
@@ -389,19 +392,19 @@ impl Config {
         &self.layers
     }
 
-    /// The text of a broker's key, from the strongest layer that sets it.
+    /// The raw value of a broker key, from the highest-precedence layer that sets it.
     pub fn text(&self, name: &str) -> Option<&str> {
         text_in(&self.layers, name)
     }
 
-    /// The text of a broker's key or its default; `None` is Kafka's null.
+    /// The raw value of a broker key, or its default. `None` corresponds to Kafka's null.
     pub(super) fn text_or_default(&self, name: &str) -> Option<&str> {
         self.text(name).or_else(|| broker_row(name)?.default)
     }
 }
 
 impl FoundAtStart {
-    /// Adds to the static `layers` what Bitnami's variables stand for, and resolves their placeholders.
+    /// Adds the settings derived from Bitnami's variables to the static `layers`, and resolves their placeholders.
     fn resolve(
         layers: &mut [Layer],
         environment: &[(String, String)],
@@ -438,12 +441,12 @@ impl FoundAtStart {
     }
 }
 
-/// True for the keys that change only for a named listener (`SslConfigs.RECONFIGURABLE_CONFIGS`).
+/// True for the keys that can be changed only per listener (`SslConfigs.RECONFIGURABLE_CONFIGS`).
 pub(super) fn is_key_or_trust_store(name: &str) -> bool {
     name.starts_with("ssl.keystore.") || name.starts_with("ssl.truststore.") || name == "ssl.key.password"
 }
 
-/// `key` as it is written for one listener, or for one mechanism there.
+/// `key` with the prefix for one listener, or for one mechanism on that listener.
 fn own_key(listener: &str, mechanism: Option<&str>, key: &str) -> String {
     let mechanism = mechanism.map(|mechanism| format!("{mechanism}.")).unwrap_or_default();
     format!("listener.name.{listener}.{mechanism}").to_lowercase() + key
@@ -459,12 +462,12 @@ fn typed_settings(layers: &[Layer]) -> (Arc<BrokerSettings>, LaterSettings) {
     (Arc::new(BrokerSettings::read(&text_of)), LaterSettings::read(&text_of))
 }
 
-/// The texts that count.
+/// The effective raw values.
 fn effective(layers: &[Layer]) -> BTreeMap<String, String> {
     layers.iter().flat_map(|layer| layer.values.clone()).collect()
 }
 
-/// Puts each value into the strongest static layer that has its key.
+/// Puts each value into the highest-precedence static layer that has its key.
 fn replace_static(layers: &mut [Layer], values: BTreeMap<String, String>) {
     for (name, text) in values {
         let mut of_start = layers.iter_mut().rev().filter(|layer| layer.source.is_static());
@@ -505,7 +508,7 @@ fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins, RegistryVaria
     Ok((layers, origins, of_registry))
 }
 
-/// Leaves repeated entries out of lists, as Kafka does; says so once for each list.
+/// Removes duplicate entries from lists, as Kafka does, and returns one warning for each affected list.
 fn drop_repetitions(layers: &mut [Layer], origins: &Origins) -> Vec<String> {
     let mut warnings = Vec::new();
     for layer in layers {
@@ -532,8 +535,8 @@ fn drop_generated_id(layers: &mut [Layer]) -> bool {
     is_generated
 }
 
-/// Gives the newer name of a setting the value of its older name, if only that is set: `node.id` and `broker.id` stand
-/// for each other (`AbstractKafkaConfig.populateSynonyms`), `log.dir` for `log.dirs`.
+/// Copies a setting's value to its synonym if only one of them is set: `node.id` and `broker.id` stand for each other
+/// (`AbstractKafkaConfig.populateSynonyms`), and `log.dir` for `log.dirs`.
 fn join_names(layers: &mut [Layer]) {
     for (from, to) in [("broker.id", "node.id"), ("node.id", "broker.id"), ("log.dir", "log.dirs")] {
         if text_in(layers, to).is_some() {
@@ -547,8 +550,9 @@ fn join_names(layers: &mut [Layer]) {
     }
 }
 
-/// What is wrong with the values that count, and what has no effect. A value that a stronger layer hides is not looked
-/// at: in Kafka's container image it would not be in the file any more.
+/// Returns errors for invalid effective values, and warnings for settings that have no effect. A value that a
+/// higher-precedence layer overrides is not checked, because in Kafka's container image it would no longer be in the
+/// file.
 fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
     let mut effective: BTreeMap<&str, (&str, SettingSource)> = BTreeMap::new();
     for layer in layers {
@@ -565,7 +569,7 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
             continue;
         };
         if let Err(problem) = row.parse(name, text) {
-            // The other sentences say themselves what is built in.
+            // Only Kafka's messages need the allowed values appended. The others already state what is built in.
             let is_kafkas = !problem.starts_with(name);
             let allowed = if is_kafkas { format!("allowed: {}; ", allowed(row)) } else { String::new() };
             problems.push(format!("{problem} ({allowed}set {})", origins.place(name, source)));
@@ -580,7 +584,7 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
     (problems, warnings)
 }
 
-/// What a valid value means, where its writer may have meant something else.
+/// Explains a valid value whose meaning may differ from what its author intended.
 fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
     if is_quoted(text) {
         return Some("is quoted; the quotes become part of the value");
@@ -601,7 +605,7 @@ fn is_quoted(text: &str) -> bool {
     text.len() > 1 && ['"', '\''].iter().any(|&quote| text.starts_with(quote) && text.ends_with(quote))
 }
 
-/// What is honoured for one listener, besides the settings of SASL and TLS.
+/// The settings that are supported per listener, in addition to the SASL and TLS settings.
 const LISTENER_KEYS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "connections.max.reauth.ms"];
 
 fn is_honoured_for_a_listener(row: &SettingRow) -> bool {

@@ -1,7 +1,7 @@
 //! Listeners: the addresses to bind, the security protocols, and the advertised addresses.
 //!
-//! Invariants: pure. Names are in capitals and unique. The listener that brokers use is advertised and not a
-//! controller's. Errors are worded as Kafka's (`KafkaConfig`, `AbstractKafkaConfig`).
+//! Invariants: pure. Names are upper case and unique. The inter-broker listener is advertised and is not a controller
+//! listener. Error messages match Kafka's (`KafkaConfig`, `AbstractKafkaConfig`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use super::rules::{host_port, parse_voters};
 use super::table::BrokerSettings;
 use super::value::trim;
 
-/// What a listener speaks (`SecurityProtocol`).
+/// A listener's security protocol (`SecurityProtocol`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SecurityProtocol {
     Plaintext,
@@ -20,7 +20,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// Kafka's name, as it stands in `listener.security.protocol.map` and in broker registrations.
+    /// Kafka's name, as used in `listener.security.protocol.map` and in broker registrations.
     pub const fn name(self) -> &'static str {
         match self {
             SecurityProtocol::Plaintext => "PLAINTEXT",
@@ -30,7 +30,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// The protocol with this name, in small letters or capitals.
+    /// The protocol with this name, ignoring case.
     pub fn from_name(name: &str) -> Option<SecurityProtocol> {
         let all = [
             SecurityProtocol::Plaintext,
@@ -41,7 +41,7 @@ impl SecurityProtocol {
         all.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 
-    /// True if clients log in by SASL.
+    /// True if clients authenticate with SASL.
     pub const fn has_sasl(self) -> bool {
         matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
     }
@@ -54,7 +54,7 @@ impl SecurityProtocol {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListenerSetting {
-    /// In capitals, such as `PLAINTEXT` or `TC-0`.
+    /// In upper case, such as `PLAINTEXT` or `TC-0`.
     pub name: String,
     /// The address to bind; empty for every interface.
     pub host: String,
@@ -63,7 +63,7 @@ pub struct ListenerSetting {
     pub protocol: SecurityProtocol,
     /// The advertised address; `None` if the listener is not advertised. Port 0 stands for the port that was bound.
     pub advertised: Option<(String, u16)>,
-    /// True if the name of this machine belongs into `advertised`, which says `localhost` until that name is known.
+    /// True if `advertised` should contain this machine's host name. It contains `localhost` until that name is known.
     pub by_host_name: bool,
     /// True if it serves the controller and not clients.
     pub controller: bool,
@@ -81,7 +81,7 @@ pub fn resolve(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool) -> Result
     if let Some(advertised) = &advertised {
         check_advertised(advertised, &bound, &controllers)?;
     }
-    // Kafka does not start without these settings, so no other machine needs to reach this one.
+    // Kafka does not start without these settings, so if none is set, no other machine needs to reach this one.
     let is_alone = !is_set("listeners")
         && broker.controller_quorum_voters.is_empty()
         && broker.controller_quorum_bootstrap_servers.is_empty();
@@ -90,7 +90,8 @@ pub fn resolve(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool) -> Result
         .map(|endpoint| {
             let controller = controllers.contains(&endpoint.name);
             let told = advertised.as_ref().and_then(|all| all.iter().find(|told| told.name == endpoint.name));
-            // Controllers are always advertised: Kafka takes their own address when they are not advertised.
+            // Controller listeners are always advertised: Kafka uses their bind address if no advertised address is
+            // set.
             let own = (advertised.is_none() || controller).then_some(endpoint);
             let address = told.or(own).map(|told| (told.host.clone(), told.port));
             let voter = || own_voter(broker).filter(|_| told.is_none() && is_first_controller(broker, &endpoint.name));
@@ -114,12 +115,12 @@ pub fn resolve(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool) -> Result
     Ok(listeners)
 }
 
-/// What a listener speaks, also one that only other nodes have.
+/// The security protocol of a listener, including one that only other nodes have.
 pub fn protocol_of(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool, listener: &str) -> Option<SecurityProtocol> {
     protocol_map(broker, is_set("listener.security.protocol.map")).ok()?.get(&normal(listener)).copied()
 }
 
-/// The name of the listener that brokers use among themselves.
+/// The name of the inter-broker listener.
 pub fn inter_broker_name(broker: &BrokerSettings) -> String {
     normal(broker.inter_broker_listener_name.as_ref().unwrap_or(&broker.security_inter_broker_protocol))
 }
@@ -152,8 +153,8 @@ fn is_first_controller(broker: &BrokerSettings, listener: &str) -> bool {
     broker.controller_listener_names.first().is_some_and(|first| normal(first) == listener)
 }
 
-/// Which protocol each listener name speaks. When the map is not set, controllers speak PLAINTEXT, unless a listener is
-/// named after another protocol.
+/// Maps each listener name to its security protocol. If the map is not set, controller listeners use PLAINTEXT, unless
+/// a listener is named after another protocol.
 fn protocol_map(broker: &BrokerSettings, is_set: bool) -> Result<BTreeMap<String, SecurityProtocol>, String> {
     let key = "listener.security.protocol.map";
     let mut map = BTreeMap::new();

@@ -1,6 +1,6 @@
-//! `docs/reference/configuration.md`, written from the table.
+//! Generates `docs/reference/configuration.md` from the settings table.
 //!
-//! Invariants: pure; the same table gives the same text.
+//! Invariants: pure; the same table always produces the same text.
 
 use super::table::{BROKER_ROWS, GROUP_ROWS, Honoured, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS, Update};
 
@@ -34,7 +34,7 @@ pub fn configuration_markdown() -> String {
     let mut text = INTRODUCTION.to_owned();
     let mut section = "";
     let mut rows: Vec<_> = BROKER_ROWS.iter().collect();
-    // Settings of later releases have a table of their own, and join the section of the same name.
+    // Settings added in later releases are in a separate table, and are merged into the section of the same name.
     rows.sort_by_key(|row| BROKER_ROWS.iter().position(|first| first.section == row.section));
     for row in rows {
         if row.section != section {

@@ -1,4 +1,4 @@
-//! Where static values were written, so that a message can say where to look.
+//! Records where each static value was set, so that messages can point to it.
 //!
 //! Invariants: pure.
 
@@ -9,7 +9,7 @@ use super::env_vars::Variable;
 use super::layers::SettingSource;
 use super::properties::PropertyEntry;
 
-/// The places of the values that a broker is started with.
+/// The locations of the startup configuration values.
 #[derive(Default)]
 pub struct Origins {
     file: String,
@@ -30,7 +30,7 @@ impl Origins {
         }
     }
 
-    /// Where the value of `key` that `source` gives was written: `in line 3 of server.properties`.
+    /// Describes where `source` sets `key`, such as `on line 3 of server.properties`.
     pub fn place(&self, key: &str, source: SettingSource) -> String {
         match (source, self.lines.get(key), self.variables.get(key)) {
             (SettingSource::File, Some(line), _) => format!("on line {line} of {}", self.file),
@@ -40,7 +40,8 @@ impl Origins {
         }
     }
 
-    /// The sentence `problem` with the places of the settings that it names; `source_of` says which source counts.
+    /// Appends to `problem` the locations of the settings that it mentions. `source_of` returns a key's effective
+    /// source.
     pub fn explain(&self, problem: String, source_of: &dyn Fn(&str) -> SettingSource) -> String {
         let is_key = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
         let mut places: Vec<String> = Vec::new();

@@ -1,15 +1,15 @@
-//! Files in Java's `.properties` form, read exactly as `java.util.Properties.load` reads them.
+//! Parses Java `.properties` files exactly as `java.util.Properties.load` does.
 //!
-//! Invariants: pure. Of two lines with one key the later wins.
+//! Invariants: pure. If two lines have the same key, the later one wins.
 
 use std::collections::BTreeMap;
 use std::str::Chars;
 
-/// What a file says of a key.
+/// A key's value in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PropertyEntry {
     pub value: String,
-    /// The number of its first line, from 1.
+    /// The number of the entry's first line, starting at 1.
     pub line: usize,
 }
 
@@ -29,7 +29,8 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, PropertyEntry>, String> {
     Ok(entries)
 }
 
-/// Parses a file of settings. PEM whose lines are not continued is refused: they would be printed as unknown keys.
+/// Parses a settings file. A PEM value without line continuations is rejected, because its lines would be printed as
+/// unknown keys.
 pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, String> {
     let entries = parse(text)?;
     match entries.iter().find(|(key, _)| key.starts_with("-----")) {
@@ -41,7 +42,8 @@ pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, Str
     }
 }
 
-/// The value that `text` has behind the `=` of a file. Unlike there, a line end without a backslash stays in it.
+/// Parses `text` as if it followed the `=` in a file. Unlike in a file, a line break without a backslash stays in the
+/// value.
 pub(super) fn value_of(text: &str) -> Result<String, String> {
     let mut joined = String::new();
     let mut is_continued = false;
@@ -73,7 +75,8 @@ impl<'a> Lines<'a> {
         Some(line)
     }
 
-    /// The next line that says something, joined with the lines that continue it, and the number of its first line.
+    /// Returns the next non-blank, non-comment line, joined with its continuation lines, and the number of its first
+    /// line.
     fn logical(&mut self) -> Option<(usize, String)> {
         loop {
             let mut part = self.natural()?.trim_start_matches(is_blank);
@@ -84,7 +87,7 @@ impl<'a> Lines<'a> {
             let mut line = String::new();
             while let Some(kept) = continued(part) {
                 line.push_str(kept);
-                // A line that continues another is never a comment; an empty one ends it.
+                // A continuation line is never a comment, and an empty one ends the entry.
                 part = self.natural().unwrap_or_default().trim_start_matches(is_blank);
             }
             line.push_str(part);
@@ -99,7 +102,7 @@ fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
 
-/// The line without its last backslash, if that backslash continues it: an odd number of them stands at its end.
+/// Returns the line without its last backslash if it is continued, that is, if it ends in an odd number of backslashes.
 fn continued(line: &str) -> Option<&str> {
     let backslashes = line.bytes().rev().take_while(|&b| b == b'\\').count();
     if backslashes % 2 == 1 { line.strip_suffix('\\') } else { None }

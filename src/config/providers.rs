@@ -1,8 +1,8 @@
-//! Values that stand elsewhere: `${file:/path:key}`, `${dir:/path:file}` and `${env:NAME}` (KIP-297, KIP-421), and
-//! Strimzi's `${secrets:namespace/name:key}`.
+//! Config providers, which resolve externalized values: `${file:/path:key}`, `${dir:/path:file}` and `${env:NAME}`
+//! (KIP-297, KIP-421), and Strimzi's `${secrets:namespace/name:key}`.
 //!
-//! `config.providers` names the providers and `config.providers.<name>.class` says what each is. Only what a broker is
-//! started with is resolved, never a value that came over the network. Invariant: errors name the placeholder and never
+//! `config.providers` lists the providers and `config.providers.<name>.class` gives the type of each. Only the startup
+//! configuration is resolved, never a value received over the network. Invariant: errors name the placeholder and never
 //! show a value.
 
 use std::collections::BTreeMap;
@@ -12,16 +12,16 @@ use std::path::{Component, Path};
 use super::java_pattern::JavaPattern;
 use super::properties;
 
-/// Reads a file as text; the error is a sentence that names it.
+/// Reads a file as text. The error is a sentence that names the file.
 pub type ReadText = fn(&Path) -> Result<String, String>;
 
-/// Reads the entries of a Secret or ConfigMap, from the cluster of Kubernetes that the environment tells of.
+/// Reads the entries of a Secret or ConfigMap from the Kubernetes cluster that the environment identifies.
 pub type ReadKubernetes = fn(&KubernetesObject, &[(String, String)]) -> Result<BTreeMap<String, String>, String>;
 
 /// How values outside the settings are read.
 #[derive(Clone, Copy, Debug)]
 pub struct Machine {
-    /// `None`: there are no files.
+    /// With `None`, no files are available.
     pub read_text: Option<ReadText>,
     pub is_file: fn(&Path) -> bool,
     pub read_kubernetes: Option<ReadKubernetes>,
@@ -42,7 +42,7 @@ impl Machine {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct KubernetesObject {
     pub is_secret: bool,
-    /// `None`: that of the pod.
+    /// `None` means the pod's own namespace.
     pub namespace: Option<String>,
     pub name: String,
 }
@@ -50,26 +50,26 @@ pub struct KubernetesObject {
 const PREFIX: &str = "config.providers";
 const NO_VALUE: &str = "value not found";
 
-/// True for the settings of a provider, which stand in no table.
+/// True for a provider's own settings, which are not in any settings table.
 pub(super) fn is_provider_key(name: &str) -> bool {
     name.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// What a provider looks in.
+/// Where a provider looks up values.
 #[derive(Clone, Debug)]
 enum Provider {
     /// Keys of a properties file.
     File {
         allowed: Vec<String>,
     },
-    /// Files of a directory, whole.
+    /// The whole contents of files in a directory.
     Directory {
         allowed: Vec<String>,
     },
     Environment {
         allowed: Option<Box<JavaPattern>>,
     },
-    /// `separator` stands between the values of a key with `*` or `?`.
+    /// `separator` joins the values that match a key containing `*` or `?`.
     Kubernetes {
         is_secret: bool,
         separator: String,
@@ -112,7 +112,8 @@ fn list(text: Option<&String>) -> Vec<String> {
     entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
 }
 
-/// The objects that were read for one resolution: a key and its certificate come from one version of their Secret.
+/// The objects cached during one resolution, so that a key and its certificate come from the same version of their
+/// Secret.
 type ReadObjects = BTreeMap<KubernetesObject, BTreeMap<String, String>>;
 
 /// The providers that the settings name.
@@ -139,7 +140,7 @@ impl Providers {
         self.providers.entry(name.to_owned()).or_insert(Provider::Directory { allowed: Vec::new() });
     }
 
-    /// Puts the values in place of the placeholders.
+    /// Replaces the placeholders with their values.
     pub(super) fn resolve(&self, values: &mut BTreeMap<String, String>) -> Result<(), String> {
         let mut objects = ReadObjects::new();
         for (name, text) in values.iter_mut().filter(|(name, _)| !is_provider_key(name)) {
@@ -154,13 +155,13 @@ impl Providers {
         while let Some((before, behind)) = rest.split_once("${") {
             resolved.push_str(before);
             let Some((placeholder, after)) = behind.split_once('}') else {
-                // Without a closing bracket it is no placeholder.
+                // Without a closing brace, this is not a placeholder.
                 return Ok(resolved + "${" + behind);
             };
             let named = placeholder.split_once(':').and_then(|(name, rest)| Some((self.providers.get(name)?, rest)));
             match named.map(|(provider, place)| self.value(provider, place, objects)) {
                 Some(value) => resolved.push_str(&value.map_err(|why| format!("${{{placeholder}}}: {why}"))?),
-                // Of another program: it stays as it is, as in Kafka.
+                // The placeholder belongs to another program, so it is left unchanged, as in Kafka.
                 None => resolved.push_str(&format!("${{{placeholder}}}")),
             }
             rest = after;
@@ -202,7 +203,7 @@ impl Providers {
     }
 }
 
-/// The path, if `allowed.paths` of its provider is empty or has it.
+/// Returns the path if the provider's `allowed.paths` is empty or covers it.
 fn within<'a>(path: &'a str, allowed: &[String]) -> Result<&'a Path, String> {
     let path = Path::new(path);
     let climbs = path.components().any(|part| part == Component::ParentDir);

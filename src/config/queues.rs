@@ -24,7 +24,7 @@ pub struct DelaySettings {
     pub is_paused: bool,
 }
 
-/// The target among a topic's own settings, if it has one.
+/// The delay target in a topic's overrides, if it has one.
 pub fn delay_target(own: &BTreeMap<String, String>) -> Option<&str> {
     own.get(DELAY_TARGET).map(|target| target.trim()).filter(|target| !target.is_empty())
 }
@@ -34,21 +34,21 @@ pub fn cursor_metadata_at(offset: Offset) -> String {
     format!("1;{offset};-1")
 }
 
-/// The first back-off of a share group with these settings of its own, and the longest, in milliseconds.
+/// The initial and maximum back-off, in milliseconds, of a share group with the overrides `own`.
 pub fn share_backoff_ms(config: &Config, own: &BTreeMap<String, String>) -> (u64, u64) {
     let settings = LaterGroupSettings::read(&|name: &str| config.own_or_inherited(group_row(name)?, own));
     let first_ms = settings.ottla_share_backoff_ms.unsigned_abs();
     (first_ms, settings.ottla_share_backoff_max_ms.unsigned_abs().max(first_ms))
 }
 
-/// The most records that a fetch acquires for a share group with these settings of its own, if it has a limit.
+/// The maximum number of records that one fetch acquires for a share group with the overrides `own`, if it has a limit.
 pub fn share_poll_records_max(config: &Config, own: &BTreeMap<String, String>) -> Option<i64> {
     let settings = LaterGroupSettings::read(&|name: &str| config.own_or_inherited(group_row(name)?, own));
     Some(i64::from(settings.ottla_share_max_poll_records)).filter(|records| *records > 0)
 }
 
 impl DelaySettings {
-    /// `None` if the topic with these settings of its own is not a delay topic.
+    /// Returns `None` if the topic with the overrides `own` is not a delay topic.
     pub fn of(config: &Config, own: &BTreeMap<String, String>) -> Option<DelaySettings> {
         let target = delay_target(own)?.to_owned();
         let settings = LaterTopicSettings::read(&|name: &str| config.own_or_inherited(topic_row(name)?, own));

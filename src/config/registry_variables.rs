@@ -1,7 +1,8 @@
-//! The variables of Confluent's image of the schema registry, `SCHEMA_REGISTRY_*`.
+//! The `SCHEMA_REGISTRY_*` variables of Confluent's schema registry image.
 //!
-//! Invariants: pure. A variable gives way to a setting that is written anywhere. While the registry is off, no variable
-//! sets anything or ends a start. While it is on, none that asks for security is passed over in silence.
+//! Invariants: pure. An explicit setting from any source overrides a variable. While the registry is disabled, no
+//! variable sets anything or fails startup. While it is enabled, no variable that requests security is silently
+//! ignored.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use super::env_vars::Variable;
 const PREFIX: &str = "SCHEMA_REGISTRY_";
 const LISTENER: &str = "ottla.registry.listener";
 
-/// Variables without their prefix, and their settings. Of two for one setting the first counts.
+/// Variables without their prefix, and the settings that they map to. If two map to the same setting, the first wins.
 const SETTINGS: [(&str, &str); 9] = [
     ("LISTENERS", LISTENER),
     ("HOST_NAME", "ottla.http.allowed.hosts"),
@@ -23,7 +24,7 @@ const SETTINGS: [(&str, &str); 9] = [
     ("GROUP_ID", "ottla.registry.group.id"),
 ];
 
-/// A kind of security that a variable asks for, and that the registry takes from the broker.
+/// A kind of security that a variable requests, and that the registry inherits from the broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Protection {
     Tls,
@@ -31,7 +32,7 @@ pub(super) enum Protection {
     Authorizer,
 }
 
-/// What follows from the variables.
+/// The configuration derived from the variables.
 #[derive(Default)]
 pub(super) struct RegistryVariables {
     pub settings: BTreeMap<String, Variable>,
@@ -68,7 +69,8 @@ impl RegistryVariables {
         found
     }
 
-    /// The reasons not to start, if the broker has only those kinds of security for which `is_given` holds.
+    /// Returns the reasons to fail startup, given that the broker has only the kinds of security for which `is_given`
+    /// is true.
     pub fn refusals(&self, is_given: impl Fn(Protection) -> bool) -> Vec<String> {
         let refusal = |protection: Protection| {
             let names = self.demands.iter().filter(|(_, demand)| *demand == protection).map(|(name, _)| name.as_str());
@@ -107,12 +109,13 @@ impl RegistryVariables {
     }
 }
 
-/// True for what tells clients where a registry is; Kubernetes sets most of these for a service of that name.
+/// True for variables that tell clients where a registry is. Kubernetes sets most of them for a Service of that name.
 fn is_an_address(name: &str) -> bool {
     ["URL", "PORT"].contains(&name) || ["PORT_", "SERVICE_"].iter().any(|start| name.starts_with(start))
 }
 
-/// The security that a variable asks for. `KAFKASTORE_SSL_*` is about the way to the brokers, and asks for none.
+/// The security that a variable requests. `KAFKASTORE_SSL_*` configures the connection to the brokers and requests
+/// none.
 fn demanded(name: &str, value: &str) -> &'static [Protection] {
     let value = value.to_lowercase();
     match name {

@@ -1,7 +1,7 @@
-//! The checks of the table that need a function.
+//! Validators for the rows of the settings table that need a function.
 //!
-//! Invariants: pure. An error is Kafka's whole sentence. A value that is not of the checked type passes: its type was
-//! refused before.
+//! Invariants: pure. An error is Kafka's complete message. A value of another type passes, because it was already
+//! rejected by the type check.
 
 use std::net::IpAddr;
 
@@ -11,13 +11,14 @@ use super::schema_settings::{HttpAddress, PublicUrl, SubjectStrategy};
 use super::value::{SettingValue, invalid};
 use ottla_base::ids::KafkaUuid;
 
-/// Splits `host:port`; the host may be empty and loses the brackets of an IPv6 address. `None` if it is not one.
+/// Splits `host:port`. The host may be empty, and the brackets of an IPv6 address are removed. `None` if the text is
+/// malformed.
 pub fn host_port(text: &str) -> Option<(&str, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = host.strip_prefix('[').unwrap_or(host);
     let host = host.strip_suffix(']').unwrap_or(host);
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'%' | b'.' | b'_' | b':');
-    // The parser of numbers would also take a leading plus.
+    // The integer parser would also accept a leading plus sign.
     if !host.bytes().all(legal) || !port.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
@@ -86,7 +87,8 @@ pub fn bootstrap_servers(name: &str, value: &SettingValue) -> Result<(), String>
 
 pub const PROXY_NETWORKS: &str = "ottla.proxy.protocol.networks";
 
-/// Without a listener, the setting would also demand a header from the other nodes in those networks.
+/// Requires a listener prefix. Without one, the setting would also require a header from the other nodes in those
+/// networks.
 pub fn proxy_networks(name: &str, value: &SettingValue) -> Result<(), String> {
     let SettingValue::List(entries) = value else { return Ok(()) };
     if !entries.is_empty() && name.strip_prefix("listener.name.").and_then(|it| it.split_once('.')).is_none() {
@@ -154,7 +156,7 @@ pub fn auto_offset_reset(name: &str, value: &SettingValue) -> Result<(), String>
     Err(invalid(name, value, &why))
 }
 
-/// The milliseconds of a duration that `java.time.Duration.parse` reads and that is not negative.
+/// Parses a non-negative duration in the format of `java.time.Duration.parse`, and returns it in milliseconds.
 pub fn duration_ms(text: &str) -> Option<i64> {
     let upper = text.strip_prefix('+').unwrap_or(text).to_ascii_uppercase();
     let rest = upper.strip_prefix('P')?;

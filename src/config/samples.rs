@@ -1,10 +1,10 @@
-//! Settings as the tests of this folder write them.
+//! Helpers that build settings for the tests in this directory.
 
 use std::collections::BTreeMap;
 
 use super::layers::{Config, Sources};
 
-/// These settings.
+/// Builds a settings map from key-value pairs.
 pub(super) fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }

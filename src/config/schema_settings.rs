@@ -6,7 +6,7 @@ use super::value::{SettingType, SettingValue};
 /// Where an HTTP service listens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpAddress {
-    /// `None` without a scheme: as the Kafka listeners.
+    /// `None` if the address has no scheme, in which case the service follows the Kafka listeners.
     pub is_encrypted: Option<bool>,
     /// Empty for every interface.
     pub host: String,
@@ -16,9 +16,9 @@ pub struct HttpAddress {
 /// The address under which browsers reach a service through a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PublicUrl {
-    /// As browsers write it: in lower case, and without the port of its scheme.
+    /// The origin as browsers write it: in lower case, and without the scheme's default port.
     pub origin: String,
-    /// Empty, or with a slash before it and none behind.
+    /// Empty, or a path with a leading slash and no trailing slash.
     pub prefix: String,
 }
 
@@ -35,7 +35,7 @@ pub enum SubjectStrategy {
 }
 
 impl HttpAddress {
-    /// `host:port`, perhaps as a URL.
+    /// Parses `host:port`, optionally written as a URL.
     pub fn parse(text: &str) -> Option<HttpAddress> {
         let (is_encrypted, rest) = match text.split_once("://") {
             None => (None, text),
@@ -67,7 +67,7 @@ impl PublicUrl {
 }
 
 impl SubjectStrategy {
-    /// By Redpanda's name or Confluent's class.
+    /// Looks up a strategy by Redpanda's name or Confluent's class name.
     pub fn named(name: &str) -> Option<SubjectStrategy> {
         match name.strip_prefix("io.confluent.kafka.serializers.subject.").unwrap_or(name) {
             "TopicNameStrategy" => Some(SubjectStrategy::Topic),

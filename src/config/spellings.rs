@@ -1,4 +1,4 @@
-//! Every row of the broker's table has one value in force, however and wherever it is written.
+//! Tests that every broker setting has the same effective value, regardless of its spelling and source.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use super::{
     BROKER_ROWS, BrokerSettings, Config, DynamicScope, SettingRow, SettingType, Sources, Valid, later_settings,
 };
 
-/// Valid values of the keys for which neither the type nor the table suggests one beside the default.
+/// Valid non-default values for the keys for which none can be derived from the type or the table.
 const SAMPLES: &[(&str, &str)] = &[
     ("process.roles", "controller,broker"),
     ("controller.quorum.voters", "1@localhost:9093"),
@@ -46,7 +46,7 @@ const SAMPLES: &[(&str, &str)] = &[
     ("ssl.secure.random.implementation", "DRBG"),
 ];
 
-/// A static source, as the sources that give a key a text.
+/// A static source, as a function that builds the sources that set a key to a value.
 type SourceOf = fn(&str, &str) -> Sources;
 
 const SOURCES: [(&str, SourceOf); 4] = [
@@ -86,12 +86,12 @@ fn in_force(sources: Sources) -> Result<Config, String> {
     Config::load(sources).map(|loaded| loaded.config).map_err(|why| why.to_string())
 }
 
-/// The typed settings, but for the provider that one source needs.
+/// The typed settings, without the config provider that one of the sources needs.
 fn typed(settings: &BrokerSettings) -> BrokerSettings {
     BrokerSettings { config_providers: Vec::new(), ..settings.clone() }
 }
 
-/// A value with which a broker starts: another one than the default, where there is one.
+/// A value with which a broker starts, different from the default if possible.
 fn sample(row: &SettingRow) -> String {
     let mut candidates: Vec<String> =
         SAMPLES.iter().filter(|(key, _)| *key == row.name).map(|(_, text)| (*text).to_owned()).collect();
@@ -113,7 +113,7 @@ fn sample(row: &SettingRow) -> String {
     candidates.into_iter().find(starts).unwrap_or_else(|| panic!("{} needs a row in SAMPLES", row.name))
 }
 
-/// The text with blanks around it, and in another case where Kafka allows that.
+/// Variants of the text with surrounding whitespace, and in a different case where Kafka allows that.
 fn spellings(row: &SettingRow, text: &str) -> Vec<String> {
     let mut spellings = vec![format!(
         " \t{} \t\r\n",

@@ -1,8 +1,9 @@
-//! Combinations of settings with which a broker does not start, although each of them is valid.
+//! Combinations of individually valid settings that fail startup.
 //!
-//! Invariants: pure. What Kafka refuses is refused in its words (`KafkaConfig.validateValues`); what we cannot do yet
-//! and must not pretend is refused in ours. Kafka's demands for a controller's listener and for quorum addresses are
-//! left out: a quorum of one needs neither, and a start without a file must work.
+//! Invariants: pure. What Kafka rejects is rejected with Kafka's message (`KafkaConfig.validateValues`). What Ottla
+//! does not support yet, and must not pretend to, is rejected with Ottla's own message. Kafka's requirements for a
+//! controller listener and for quorum addresses are omitted: a quorum of one needs neither, and starting without a file
+//! must work.
 
 use super::rules::voter_ids;
 use super::table::BrokerSettings;
@@ -10,7 +11,7 @@ use super::table::BrokerSettings;
 const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 
-/// The refusal of `ottla.encrypt=true` on a node that has no root key.
+/// The error for `ottla.encrypt=true` on a node that has no root key.
 pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. First set ottla.encryption.root.key on \
                                       every node, for example to file:/etc/ottla/root.key, and restart the nodes";
 
@@ -24,7 +25,7 @@ impl BrokerSettings {
     }
 }
 
-/// The reasons not to start; none if all is well.
+/// Returns the reasons to fail startup; empty if the settings are consistent.
 pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
     [ids(broker), logs(broker), replication(broker), network(broker), quorum(broker), authorizer(broker)]
         .into_iter()
@@ -36,7 +37,7 @@ pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
         .collect()
 }
 
-/// Refuses those of the `given` settings that are orders to the controller: it reads only the cluster's own settings.
+/// Rejects the `given` settings that are requests to the controller, which reads only cluster-wide settings.
 pub fn misplaced_requests(given: impl Fn(&str) -> bool) -> Vec<String> {
     let orders = [
         ("ottla.drain.brokers", "drain"),
@@ -47,7 +48,7 @@ pub fn misplaced_requests(given: impl Fn(&str) -> bool) -> Vec<String> {
     orders.into_iter().filter(|(key, _)| given(key)).map(why).collect()
 }
 
-/// What must hold, and what to say if it does not.
+/// Whether a constraint holds, and the message to report if it does not.
 type Demand = (bool, String);
 
 fn ids(broker: &BrokerSettings) -> Vec<Demand> {
@@ -78,7 +79,7 @@ fn logs(broker: &BrokerSettings) -> Vec<Demand> {
     ]
 }
 
-/// Kafka's sentence about compaction lags that contradict each other, for brokers and topics alike.
+/// Kafka's message for conflicting compaction lags, for both brokers and topics.
 pub fn lag_conflict(least_ms: i64, most_ms: i64) -> String {
     format!("conflict topic config setting min.compaction.lag.ms ({least_ms}) > max.compaction.lag.ms ({most_ms})")
 }
@@ -124,7 +125,7 @@ fn network(broker: &BrokerSettings) -> Vec<Demand> {
 /// Checks the settings of the metadata quorum (`KafkaConfig.validateValues`).
 fn quorum(broker: &BrokerSettings) -> Vec<Demand> {
     let has = |role: &str| broker.process_roles.iter().any(|one| one == role);
-    // Entries that do not parse were refused as values.
+    // Entries that do not parse were already rejected by validation.
     let voters = voter_ids(&broker.controller_quorum_voters).unwrap_or_default();
     let node = broker.node_id;
     let listed: Vec<String> = voters.iter().map(i32::to_string).collect();

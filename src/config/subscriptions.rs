@@ -1,7 +1,7 @@
-//! Settings of subscriptions to clients' metrics (resource CLIENT_METRICS, KIP-714), and the clients they mean.
+//! Settings of client metrics subscriptions (resource CLIENT_METRICS, KIP-714), and the clients that they match.
 //!
-//! Invariants: pure. Patterns match whole attributes in time linear in their length; what the regex engine of Java
-//! knows beyond that (look-around, back references) is refused. Errors are Kafka's (`ClientMetricsConfigs`).
+//! Invariants: pure. Patterns match whole attributes in time linear in their length. Java regex features beyond that
+//! (look-around, backreferences) are rejected. Error messages match Kafka's (`ClientMetricsConfigs`).
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
 const INTERVAL_MS: std::ops::RangeInclusive<i32> = 100..=3_600_000;
 
-/// What a client is known by, in the order of the names in `match`.
+/// The attributes that identify a client, in the order of the names in `match`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ClientAttribute {
     InstanceId,
@@ -52,7 +52,8 @@ pub struct ClientSubscription {
 }
 
 impl ClientSubscription {
-    /// The subscription with these settings. What does not parse counts as absent: it was stored by another version.
+    /// Builds the subscription with these settings. A value that does not parse was stored by another version, and is
+    /// treated as absent.
     pub fn read(settings: &BTreeMap<String, String>) -> ClientSubscription {
         let of =
             |name: &str| settings.get(name).filter(|text| subscription_row(name).is_some_and(|row| row.accepts(text)));
@@ -93,7 +94,7 @@ impl Config {
         parse_patterns(&typed.match_).map(drop).map_err(bad)
     }
 
-    /// Every setting of a subscription, as DescribeConfigs answers.
+    /// Describes every setting of a subscription, for DescribeConfigs.
     pub fn describe_subscription(&self, settings: &BTreeMap<String, String>) -> Vec<Described> {
         let describe = |row: &'static SettingRow| self.describe_own(row, settings, SettingSource::Subscription);
         SUBSCRIPTION_ROWS.iter().map(describe).collect()
@@ -105,13 +106,13 @@ fn parse_patterns(entries: &[String]) -> Result<BTreeMap<ClientAttribute, Regex>
     for entry in entries {
         let illegal = || format!("Illegal client matching pattern: {entry}");
         let (name, pattern) = entry.split_once('=').ok_or_else(illegal)?;
-        // Java splits at every `=` and drops empty ends.
+        // Java splits at every `=` and drops trailing empty strings.
         let pattern = pattern.trim_end_matches('=');
         if pattern.is_empty() || pattern.contains('=') {
             return Err(illegal());
         }
         let attribute = ClientAttribute::by_name(name.trim()).ok_or_else(illegal)?;
-        // Java's engine looks at a pattern alone: one that is legal only between our parentheses is not.
+        // Java compiles the pattern on its own, so one that is valid only inside our parentheses must be rejected.
         let compiles = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
         compiles(pattern.trim()).map_err(|_| illegal())?;
         let whole = compiles(&format!(r"\A(?:{})\z", pattern.trim())).map_err(|_| illegal())?;

@@ -1,9 +1,9 @@
-//! The table of settings: every public key of Kafka 4.4 and some of its internal ones, one row
-//! each, and the few keys of our own.
+//! The settings table: one row for every public key of Kafka 4.4, for some of its internal keys, and for Ottla's few
+//! own keys.
 //!
 //! Invariants: a key is listed here and nowhere else; structs, validation, DescribeConfigs and the manual are derived
-//! from its row. A default parses and is valid. The field of a key is its name with `_` for `.`. What `Ignored` says is
-//! printed when the key is set, so it must be true.
+//! from its row. Every default parses and is valid. A key's field is its name with `_` in place of `.`. The reason in
+//! `Ignored` is printed when the key is set, so it must be true.
 
 use std::fmt;
 
@@ -17,47 +17,48 @@ use super::{honoured_values, rules};
 /// When a setting may change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Update {
-    /// At a start only.
+    /// Only at startup.
     ReadOnly,
-    /// While running, for one broker (KIP-226).
+    /// At runtime, for one broker (KIP-226).
     PerBroker,
-    /// While running, for one broker or for all.
+    /// At runtime, for one broker or for all.
     ClusterWide,
-    /// While running, for one topic.
+    /// At runtime, for one topic.
     PerTopic,
-    /// While running, for one group.
+    /// At runtime, for one group.
     PerGroup,
-    /// While running, for one subscription to clients' metrics.
+    /// At runtime, for one client metrics subscription.
     PerSubscription,
 }
 
-/// What a setting does here.
+/// How far Ottla supports a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Honoured {
-    /// What it does in Kafka.
+    /// The setting works as in Kafka.
     Yes,
-    /// Something of it; the text says what.
+    /// The setting is partly supported. The text describes how.
     Partly(&'static str),
-    /// Nothing; the text says why.
+    /// The setting has no effect. The text says why.
     Ignored(&'static str),
 }
 
-/// What is known of one setting.
+/// The definition of one setting.
 #[derive(Clone, Copy)]
 pub struct SettingRow {
     /// Kafka's name.
     pub name: &'static str,
-    /// The heading it stands under in the manual.
+    /// The section of the manual in which it appears.
     pub section: &'static str,
     pub kind: SettingType,
-    /// Kafka's list of settings lacks it: it is internal, or a plugin's. Described only while it is set.
+    /// The setting is not in Kafka's list, because it is internal or belongs to a plugin. It is described only while it
+    /// is set.
     pub is_hidden: bool,
     /// The value when nothing sets it, as one would write it; `None` is Kafka's null.
     pub default: Option<&'static str>,
     pub valid: Valid,
     pub update: Update,
-    /// For a topic's setting: the broker's keys that give its default, the first that has a value wins, each with the
-    /// milliseconds in its unit (1: the value is taken as it is).
+    /// For a topic setting, the broker keys that supply its default. The first that has a value wins. Each key is
+    /// paired with the number of milliseconds in its unit, where 1 means that the value is used as it is.
     pub synonyms: &'static [(&'static str, i64)],
     pub honoured: Honoured,
     /// One sentence for DescribeConfigs and the manual.
@@ -65,7 +66,8 @@ pub struct SettingRow {
 }
 
 impl SettingRow {
-    /// Parses and checks `text`; the error is Kafka's sentence about the key `name`, which may carry a listener prefix.
+    /// Parses and validates `text`. The error is Kafka's message about the key `name`, which may have a listener
+    /// prefix.
     pub fn parse(&self, name: &str, text: &str) -> Result<SettingValue, String> {
         let value = self.kind.parse(text).map_err(|why| invalid(name, &text, &why))?;
         self.valid.check(name, &value)?;
@@ -88,7 +90,7 @@ impl SettingRow {
         self.kind == SettingType::Password
     }
 
-    /// True if a running broker may be told another value.
+    /// True if the value can be changed at runtime.
     pub fn dynamic(&self) -> bool {
         self.update != Update::ReadOnly
     }
@@ -135,7 +137,7 @@ pub fn group_row(name: &str) -> Option<&'static SettingRow> {
     GROUP_ROWS.iter().find(|row| row.name == name)
 }
 
-/// The row of a key of a subscription to clients' metrics.
+/// The row of a client metrics subscription key.
 pub fn subscription_row(name: &str) -> Option<&'static SettingRow> {
     SUBSCRIPTION_ROWS.iter().find(|row| row.name == name)
 }
@@ -176,7 +178,8 @@ macro_rules! synonyms_of {
 }
 
 /// `"name" field: type = "default" or null, valid, update, honoured, "help" [, from &[(broker key, milliseconds)]];`
-/// `hidden` stands in front if Kafka's list lacks the setting.
+///
+/// A row starts with `hidden` if the setting is not in Kafka's list.
 macro_rules! settings {
     (
         $(#[$about:meta])* struct $settings:ident;
@@ -193,7 +196,8 @@ macro_rules! settings {
         }
 
         impl $settings {
-            /// Reads every field from what `text_of` says of its key; a text that does not parse counts as absent.
+            /// Reads every field from the value that `text_of` returns for its key. A value that does not parse is
+            /// treated as absent.
             #[doc(hidden)]
             pub fn read(text_of: &dyn Fn(&str) -> Option<String>) -> $settings {
                 $settings { $($($field: typed($name, text_of($name), default_of!($default)),)*)* }
@@ -1813,7 +1817,7 @@ settings! {
 }
 
 settings! {
-    /// The settings of a topic, typed: its own over the broker's defaults.
+    /// The typed settings of a topic: its overrides on top of the broker's defaults.
     struct TopicSettings;
     rows EXPORTED_TOPIC_ROWS;
 
@@ -1997,7 +2001,7 @@ settings! {
 }
 
 settings! {
-    /// The settings of a group, typed: its own over the broker's defaults.
+    /// The typed settings of a group: its overrides on top of the broker's defaults.
     struct GroupSettings;
     rows EXPORTED_GROUP_ROWS;
 
@@ -2096,7 +2100,7 @@ settings! {
 }
 
 settings! {
-    /// The settings of one subscription to clients' metrics (KIP-714), typed.
+    /// The typed settings of one client metrics subscription (KIP-714).
     struct SubscriptionSettings;
     /// One row per key.
     rows SUBSCRIPTION_ROWS;

@@ -1,17 +1,17 @@
-//! What the settings of a tiered topic mean together, and which of them contradict each other.
+//! Computes the effective limits of a tiered topic, and checks its settings for conflicts.
 //!
-//! Invariants: pure. Checks have the order and the words of Kafka's (`LogConfig`).
+//! Invariants: pure. The order and the messages of the checks match Kafka's (`LogConfig`).
 
 use super::layers::Config;
 use super::table::TopicSettings;
 use super::value::invalid;
 
-/// A local retention that is the retention of both tiers.
+/// The local retention value that means "use the overall retention of both tiers".
 const AS_RETENTION: i64 = -2;
-/// A lag of copies that is the local retention.
+/// The copy lag value that means "use the local retention".
 const AS_LOCAL_RETENTION: i64 = -1;
 const UNLIMITED: i64 = -1;
-/// An entry of Kafka's time index, of which a batch has at most one.
+/// The size of an entry in Kafka's time index. A batch has at most one entry.
 const TIME_ENTRY_BYTES: i64 = 12;
 const BATCH_BYTES_MIN: i64 = 61;
 
@@ -49,20 +49,21 @@ impl Config {
 }
 
 impl TopicSettings {
-    /// The age in milliseconds and the size above which uploaded records leave a broker; negative for no limit.
+    /// The age in milliseconds and the size above which uploaded records are removed from a broker; negative for no
+    /// limit.
     pub fn local_retention(&self) -> (i64, i64) {
         let [bytes, ms] = TierLimits::of(self);
         (ms.local(), bytes.local())
     }
 
-    /// The age in milliseconds and the newer bytes from which a record is uploaded; 0 for no delay, negative for
-    /// no limit.
+    /// The age in milliseconds, and the number of newer bytes, at which a record is uploaded; 0 for no delay, negative
+    /// for no limit.
     pub fn copy_lag(&self) -> (i64, i64) {
         let [bytes, ms] = TierLimits::of(self);
         (ms.lag(), bytes.lag())
     }
 
-    /// The size at which Kafka would close a segment, and upload it: `segment.bytes`, unless its index is full before.
+    /// The size at which Kafka would roll and upload a segment: `segment.bytes`, unless its index fills up first.
     pub fn tiered_segment_bytes(&self) -> u64 {
         let entries = i64::from(self.segment_index_bytes) / TIME_ENTRY_BYTES;
         let indexed = entries * i64::from(self.index_interval_bytes).max(BATCH_BYTES_MIN);
@@ -72,7 +73,7 @@ impl TopicSettings {
 
 /// The limits of a topic in one unit, as they are set.
 struct TierLimits {
-    /// How their keys end.
+    /// The suffix of their keys.
     unit: &'static str,
     retention: i64,
     local: i64,
@@ -96,7 +97,7 @@ impl TierLimits {
         if self.lag == AS_LOCAL_RETENTION { self.local() } else { self.lag }
     }
 
-    /// `prefix` makes a broker's key of a topic's.
+    /// `prefix` turns a topic key into the corresponding broker key.
     fn check_retention(&self, prefix: &str) -> Result<(), String> {
         let TierLimits { unit, retention, local, .. } = *self;
         let why = match local {

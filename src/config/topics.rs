@@ -1,7 +1,7 @@
-//! Settings of topics: their own values over the broker's defaults.
+//! Topic settings: per-topic overrides on top of the broker's defaults.
 //!
-//! Invariants: pure. A topic's value that is not valid counts as absent, so that what another version stored cannot
-//! hurt. Errors are worded as Kafka's (`LogConfig`).
+//! Invariants: pure. An invalid override is treated as absent, so a value stored by another version is harmless. Error
+//! messages match Kafka's (`LogConfig`).
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::value::{SettingType, Valid};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, internal_topics};
 
 impl Config {
-    /// The settings of a topic with these values of its own, over the defaults that the broker gives.
+    /// Returns a topic's settings with `overrides` applied on top of the broker's defaults.
     pub fn topic(&self, overrides: &BTreeMap<String, String>) -> TopicSettings {
         let mut settings = TopicSettings::read(&|name: &str| self.own_or_inherited(topic_row(name)?, overrides));
         if let Some(bytes) = settings.internal_segment_bytes {
@@ -25,12 +25,13 @@ impl Config {
         settings
     }
 
-    /// True for the topics that the broker itself writes: the internal ones, the order archive and the registry's.
+    /// True for the topics that the broker itself writes: the internal topics, the job archive and the schema
+    /// registry's topic.
     pub fn is_own_topic(&self, name: &str) -> bool {
         internal_topics::is_internal(name) || name == JOB_ARCHIVE_TOPIC || name == self.broker().ottla_registry_topic
     }
 
-    /// Checks all values that a topic will have of its own; the error is Kafka's sentence for INVALID_CONFIG.
+    /// Validates the complete set of overrides that a topic will have. The error is Kafka's message for INVALID_CONFIG.
     pub fn check_topic(&self, overrides: &BTreeMap<String, String>) -> Result<(), String> {
         let topic = self.topic(overrides);
         for (name, value) in overrides.iter().filter(|(name, _)| topic_row(name).is_none()) {
@@ -53,7 +54,7 @@ impl Config {
         if topic.remote_storage_enable { self.check_tiered(&topic) } else { Ok(()) }
     }
 
-    /// Every setting of a topic with these values of its own, as DescribeConfigs answers.
+    /// Describes every setting of a topic with these overrides, for DescribeConfigs.
     pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let listed = TOPIC_ROWS.iter().filter(|row| !row.is_hidden || overrides.contains_key(row.name));
         let foreign = overrides.iter().filter(|(name, _)| foreign_topics::is_foreign(name)).map(|(name, value)| {
@@ -68,7 +69,7 @@ impl Config {
         listed.map(|row| self.describe_own(row, overrides, SettingSource::Topic)).chain(foreign).collect()
     }
 
-    /// One setting of a resource that has values of its own, which come from `of`.
+    /// Describes one setting of a resource whose overrides have the source `of`.
     pub(super) fn describe_own(
         &self,
         row: &SettingRow,
@@ -95,8 +96,8 @@ impl Config {
         }
     }
 
-    /// The text of a resource's key: its own, else that of the first broker's key in the chain that has one, else the
-    /// default.
+    /// The raw value of a resource's key: its override, otherwise the value of the first broker key in the synonym
+    /// chain that has one, otherwise the default.
     pub(super) fn own_or_inherited(&self, row: &SettingRow, overrides: &BTreeMap<String, String>) -> Option<String> {
         let inherited =
             || row.synonyms.iter().find_map(|(key, unit_ms)| Some(in_units(row, self.text_or_default(key)?, *unit_ms)));
@@ -105,7 +106,8 @@ impl Config {
 }
 
 impl TopicSettings {
-    /// The strategies by which keys and values are checked against the schema registry; `None`: not checked.
+    /// The subject strategies with which keys and values are validated against the schema registry. `None` means no
+    /// validation.
     pub fn schema_validation(&self) -> [Option<SubjectStrategy>; 2] {
         let key = self.redpanda_key_subject_name_strategy.or(self.confluent_key_subject_name_strategy);
         let value = self.redpanda_value_subject_name_strategy.or(self.confluent_value_subject_name_strategy);
@@ -121,8 +123,8 @@ fn own<'a>(row: &SettingRow, overrides: &'a BTreeMap<String, String>) -> Option<
     overrides.get(row.name).filter(|text| row.accepts(text))
 }
 
-/// A broker's text as the topic's key would write it: in milliseconds, and not below what that key allows, since every
-/// negative retention of a broker means unlimited.
+/// Converts a broker value to the form of the topic key: in milliseconds, and clamped to that key's minimum, because
+/// every negative broker retention means unlimited.
 fn in_units(row: &SettingRow, text: &str, unit_ms: i64) -> String {
     let (SettingType::Long, Ok(number)) = (row.kind, text.trim().parse::<i64>()) else { return text.to_owned() };
     let number = number.saturating_mul(unit_ms);

@@ -1,7 +1,7 @@
 //! The Rust types of setting fields.
 //!
-//! Invariants: a type names the [`SettingType`] it is parsed as, so a row states its type once. A password never
-//! prints.
+//! Invariants: a type names the [`SettingType`] it is parsed as, so a row states its type once. A password is never
+//! printed.
 
 use std::fmt;
 
@@ -12,17 +12,17 @@ pub trait Typed: Sized {
     /// What its text is parsed as.
     const KIND: SettingType;
 
-    /// The typed form of a parsed value; `None` if the value is none of this type's.
+    /// The typed form of a parsed value; `None` if the value is not of this type.
     fn from_value(value: SettingValue) -> Option<Self>;
 
-    /// What a setting without value and default is; `None` where there must be one.
+    /// The value of a setting that is unset and has no default; `None` if the type requires a value.
     fn absent() -> Option<Self> {
         None
     }
 }
 
-/// The field of the key `name`: its text, else its default, else null. A text that does not parse counts as absent; a
-/// default that does not parse is a broken table.
+/// Returns the typed value of key `name`: its text, otherwise its default, otherwise null. Text that does not parse is
+/// treated as absent. A default that does not parse is a bug in the table.
 pub fn typed<T: Typed>(name: &str, text: Option<String>, default: Option<&str>) -> T {
     let read = |text: &str| T::KIND.parse(text).ok().and_then(T::from_value);
     text.as_deref()
@@ -141,7 +141,7 @@ impl Typed for Password {
     }
 }
 
-/// Whether clients show a certificate (`ssl.client.auth`).
+/// Whether clients must present a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientCertificates {
     None,
@@ -162,7 +162,7 @@ impl Typed for ClientCertificates {
     }
 }
 
-/// `cleanup.policy`. Neither means that records are kept without limit (Kafka 4.2).
+/// `cleanup.policy`. If neither flag is set, records are kept without limit (Kafka 4.2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CleanupPolicy {
     pub delete: bool,

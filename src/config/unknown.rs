@@ -7,7 +7,7 @@ use super::table::{BROKER_ROWS, topic_row};
 const OLD_ADDRESS: &str = "it was removed in Kafka 3.0; use listeners and advertised.listeners";
 const OWN_TIER: &str = "tiered storage is built in; see ottla.tier.url and ottla.tier.credentials";
 
-/// Keys that are no typing mistakes, with why they have no effect. One that ends with a dot is a prefix.
+/// Keys that are not typos, each with the reason why it has no effect. A key that ends with a dot is a prefix.
 const FOREIGN: [(&str, &str); 12] = [
     ("zookeeper.", "Ottla does not use ZooKeeper; use controller.quorum.voters to form a cluster"),
     ("jmx.", "Ottla does not support JMX; metrics are served over HTTP on ottla.metrics.listener"),
@@ -40,7 +40,7 @@ pub fn warning(name: &str, place: &str) -> String {
     format!("`{name}` (set {place}) is ignored: it is not a setting in Ottla{guess}")
 }
 
-/// The key that differs from `name` in at most a quarter of its letters, and least of all.
+/// The closest known key that differs from `name` in at most a quarter of its characters.
 fn nearest(name: &str) -> Option<&'static str> {
     let distances = BROKER_ROWS.iter().map(|row| (strsim::damerau_levenshtein(name, row.name), row.name));
     distances.min().filter(|(distance, _)| distance * 4 <= name.len()).map(|(_, known)| known)

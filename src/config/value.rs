@@ -1,6 +1,6 @@
-//! What a setting's value may be: its type, what is allowed, and how Kafka prints it.
+//! Setting values: their types, their constraints, and how Kafka prints them.
 //!
-//! Invariants: pure. Texts are trimmed as Java trims. Error texts are Kafka's (`ConfigDef`), because tools print them.
+//! Invariants: pure. Text is trimmed as in Java. Error messages match Kafka's (`ConfigDef`), because tools print them.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub enum SettingType {
 }
 
 impl SettingType {
-    /// Kafka's name of the type, in capitals.
+    /// Kafka's name for the type, in upper case.
     pub const fn name(self) -> &'static str {
         match self {
             SettingType::Boolean => "BOOLEAN",
@@ -84,7 +84,7 @@ impl fmt::Display for SettingValue {
     }
 }
 
-/// What is allowed beyond the type.
+/// A constraint on a value, in addition to its type.
 #[derive(Clone, Copy)]
 pub enum Valid {
     Any,
@@ -95,15 +95,15 @@ pub enum Valid {
     /// A real number from 0 to 1.
     Ratio,
     OneOf(&'static [&'static str]),
-    /// One of these, in small letters or capitals.
+    /// One of these, ignoring case.
     OneOfAnyCase(&'static [&'static str]),
-    /// A list; repetitions count once, here and in the lists below.
+    /// A list. Duplicates are ignored, here and in the list variants below.
     Distinct,
     DistinctNonEmpty,
     /// A list of some of these.
     ListOf(&'static [&'static str]),
     NonEmptyListOf(&'static [&'static str]),
-    /// What a function says; it is given the name of the key and returns the whole sentence.
+    /// A custom validator, which receives the key's name and returns the complete error message.
     Custom {
         check: fn(&str, &SettingValue) -> Result<(), String>,
         allowed: &'static str,
@@ -111,7 +111,7 @@ pub enum Valid {
 }
 
 impl Valid {
-    /// Checks a value of the key `name`; the error is Kafka's whole sentence.
+    /// Validates a value of the key `name`. The error is Kafka's complete message.
     pub fn check(&self, name: &str, value: &SettingValue) -> Result<(), String> {
         match (self, value) {
             (Valid::AtLeast(least), SettingValue::Whole(number)) => check_range(name, *number, *least, i64::MAX),
@@ -137,7 +137,7 @@ impl Valid {
         }
     }
 
-    /// The value without the repetitions that Kafka drops from a list (`ConfigDef.parseValue`).
+    /// The value without the duplicates that Kafka drops from a list (`ConfigDef.parseValue`).
     pub fn distinct(&self, value: SettingValue) -> SettingValue {
         match (self, value) {
             (
@@ -173,7 +173,7 @@ impl Valid {
     }
 }
 
-/// Kafka's sentence about a value that is refused.
+/// Formats Kafka's message for a rejected value.
 pub fn invalid(name: &str, value: &dyn fmt::Display, why: &str) -> String {
     format!("Invalid value {value} for configuration {name}: {why}")
 }
@@ -195,7 +195,7 @@ fn check_one_of(name: &str, text: &str, allowed: &[&str]) -> Result<(), String> 
     Err(invalid(name, &text, &format!("String must be one of: {}", allowed.join(", "))))
 }
 
-/// Checks a list; no words in `allowed` means that every word is.
+/// Validates a list. If `allowed` is empty, every entry is allowed.
 fn check_list(name: &str, items: &[String], allowed: &[&str], may_be_empty: bool) -> Result<(), String> {
     if items.is_empty() && !may_be_empty {
         let words = format!("[{}]", allowed.join(", "));
@@ -213,7 +213,7 @@ fn check_list(name: &str, items: &[String], allowed: &[&str], may_be_empty: bool
     Ok(())
 }
 
-/// Java's `String.trim`: everything up to the space character goes.
+/// Java's `String.trim`: strips all characters up to and including the space character from both ends.
 pub fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c <= ' ')
 }
@@ -232,7 +232,7 @@ fn parse_double(text: &str) -> Option<f64> {
         return text.parse().ok();
     }
     let digits = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
-    // Rust also reads `inf` and `nan`, which Java refuses.
+    // Rust also parses `inf` and `nan`, which Java rejects.
     let plain = digits.bytes().all(|b| b.is_ascii_digit() || matches!(b, b'+' | b'-' | b'.' | b'e' | b'E'));
     if plain { digits.parse().ok() } else { None }
 }

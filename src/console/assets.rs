@@ -1,4 +1,4 @@
-//! The files that pages refer to. They are the same for everyone, and need no login.
+//! The static assets that pages reference. They are the same for all users and require no login.
 
 use ottla_web::WebResponse;
 
@@ -16,7 +16,7 @@ const FILES: [(&str, &str, &str); 3] = [
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];
 
-/// Changes with the files, so that a browser may keep them for ever (FNV-1a).
+/// An FNV-1a hash of the assets. It changes with their content, so browsers can cache them indefinitely.
 const EDITION: u32 = {
     let mut hash = 0x811c_9dc5_u32;
     let mut file = 0;
@@ -31,13 +31,13 @@ const EDITION: u32 = {
     hash
 };
 
-/// The address of a file below `root`.
+/// The URL of an asset under `root`.
 pub(crate) fn asset_url(root: &str, name: &str) -> String {
     format!("{root}assets/{name}?v={EDITION:08x}")
 }
 
 pub(crate) fn asset(name: &str) -> Option<WebResponse> {
-    // Browsers ask for this beside a response that names no icon.
+    // Browsers request this path when a response specifies no icon.
     let name = if name == "favicon.ico" { "icon.svg" } else { name };
     let (_, content_type, text) = FILES.iter().find(|file| file.0 == name)?;
     Some(WebResponse::new(200, content_type, *text).with_header("cache-control", "max-age=31536000, immutable"))

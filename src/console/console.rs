@@ -1,7 +1,7 @@
-//! From a request to its response: the file, the login page, or the page of a route.
+//! Dispatches an HTTP request to a static asset, the login page, or the handler of a route.
 //!
-//! Invariant: a route of `pages` is reached only with a caller. Every response has the policy of [`HEADERS`].
-//! Every form that a caller sends writes a line of log.
+//! Invariants: a route in `pages` is reached only by an authenticated caller. Every response carries the security
+//! policy in [`HEADERS`]. Every form that a caller submits is logged.
 
 use std::sync::{Arc, OnceLock};
 
@@ -17,9 +17,9 @@ use ottla_base::memory::FairPermit;
 use ottla_registry::SchemaRegistry;
 use ottla_web::{Caller, Method, SiteRequest, WebError, WebResponse, WebRoute, WebSite, route_of};
 
-/// Room for the offsets of some 40,000 partitions. A page takes many times that to read them.
+/// Large enough for the offsets of about 40,000 partitions. A page needs many times this size to parse them.
 const FORM_BYTES_MAX: usize = 4 << 20;
-/// Room for the largest record that a form may produce, percent-encoded.
+/// Large enough for the largest record that a form may produce, after percent-encoding.
 const RECORD_FORM_BYTES_MAX: usize = 32 << 20;
 
 const HEADERS: [(&str, &str); 5] = [
@@ -29,19 +29,19 @@ const HEADERS: [(&str, &str); 5] = [
          form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
          trusted-types fragment",
     ),
-    // With no-referrer, the Origin of a form would be null.
+    // With no-referrer, the Origin header of a form submission would be null.
     ("referrer-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
     ("x-frame-options", "DENY"),
     ("cache-control", "no-store"),
 ];
 
-/// What the console needs of its node.
+/// The dependencies that the node provides to the console.
 pub struct ConsoleParts {
     pub env: Env,
     pub node: i32,
     pub cluster_id: String,
-    /// The registry of this node, which is made at its first use.
+    /// Returns this node's schema registry, which is created on first use.
     pub registry: Box<dyn Fn() -> SchemaRegistry + Send + Sync>,
 }
 
@@ -62,7 +62,7 @@ impl Console {
 
     async fn respond(&self, mut request: SiteRequest) -> WebResponse {
         if request.method == Method::HEAD {
-            // hyper leaves the body out.
+            // hyper omits the body from the response.
             request.method = Method::GET;
         }
         let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
@@ -132,13 +132,13 @@ impl WebSite for Console {
         Box::pin(async move { self.respond(request).await })
     }
 
-    /// Plain text, because the page's own files would be refused too.
+    /// Responds in plain text, because requests for an HTML page's assets would be rejected too.
     fn refusal(&self, error: &WebError) -> WebResponse {
         secured(WebResponse::new(error.status, "text/plain; charset=utf-8", format!("{}.\n", error.message)))
     }
 }
 
-/// An error takes the place of every item that is ready after the login has ended.
+/// Replaces every item that becomes ready after the login session has ended with an error.
 fn while_logged_in<T: Send>(caller: Caller, items: impl Stream<Item = T>) -> impl Stream<Item = Result<T, WebError>> {
     items.then(move |item| {
         let caller = caller.clone();
@@ -146,7 +146,8 @@ fn while_logged_in<T: Send>(caller: Caller, items: impl Stream<Item = T>) -> imp
     })
 }
 
-/// A failure is logged too, because a part of its change may be made. Its sentence may quote what was typed.
+/// Logs a form submission. Failures are logged too, because the change may have been partly applied. A failure's
+/// message is omitted, as it may quote user input.
 fn log_form(request: &SiteRequest, caller: &Caller, outcome: &PageOutcome) {
     let principal = caller.name();
     let host = caller.host();

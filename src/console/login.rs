@@ -1,6 +1,6 @@
-//! Logging in and out: the only pages that a visitor without a caller sees.
+//! Login and logout: the only pages available to unauthenticated visitors.
 //!
-//! Invariant: after a login the browser goes only to a path of the console.
+//! Invariant: after a login, the browser is redirected only to a path within the console.
 
 use maud::{Markup, html};
 
@@ -10,9 +10,9 @@ use crate::kit::parts::{Tone, banner, logo};
 use crate::kit::{Link, UPDATES};
 use ottla_web::{Method, SiteRequest, Visitor, WebError, WebResponse};
 
-/// A token is the largest thing that the form takes.
+/// Sized for a token, which is the largest value that the form accepts.
 const FORM_BYTES_MAX: usize = 64 << 10;
-/// It must fit into a cookie.
+/// The path to open after login must fit into a cookie.
 const NEXT_BYTES_MAX: usize = 1024;
 
 pub(crate) fn has_route(request: &SiteRequest) -> bool {
@@ -28,11 +28,11 @@ pub(crate) async fn answer(mut request: SiteRequest) -> WebResponse {
         ("POST", "login") => return log_in(&mut request, &next).await,
         ("POST", "logout") => {
             let (cookie, of_provider) = request.caller.log_out().await;
-            // The policy of the console lets no form lead to another site, not even by a redirect.
+            // The console's content security policy forbids forms that lead to another site, even through a redirect.
             let response = of_provider.map_or_else(|| see_other(&there), |url| leave(&request, &url, "Log out"));
             Ok(response.with_header("set-cookie", &cookie))
         }
-        // The provider sends the browser here after a logout.
+        // The identity provider redirects the browser here after a logout.
         ("GET", "oidc") if request.query.pairs().next().is_none() => Ok(go_on(&request, "")),
         ("GET", "oidc-login") => {
             let left = request.caller.leave_for_provider(&next).await;
@@ -47,7 +47,7 @@ pub(crate) async fn answer(mut request: SiteRequest) -> WebResponse {
     answered.unwrap_or_else(|refused| page(&request, &next, "", Some(&refused)))
 }
 
-/// The answer to a request that needs a caller and has none.
+/// Responds to an unauthenticated request for a page that requires a login.
 pub(crate) fn ask_for(request: &SiteRequest) -> WebResponse {
     let is_get = request.method == Method::GET;
     let next = if is_get { Link::of_request("", request).to_string() } else { String::new() };
@@ -79,7 +79,8 @@ async fn log_in(request: &mut SiteRequest, next: &str) -> WebResponse {
     }
 }
 
-/// A page that goes on at once. A redirect would still count as coming from the other site, and bring no cookie.
+/// A page that immediately navigates to `path`. An HTTP redirect would still count as a cross-site request, so the
+/// browser would send no cookie.
 fn go_on(request: &SiteRequest, path: &str) -> WebResponse {
     leave(request, &format!("{}{path}", request.caller.root), "Open the console")
 }
@@ -130,7 +131,8 @@ fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError
     document(request, "Log in · Ottla", html! {}, body).with_status(refused.map_or(200, |refused| refused.status))
 }
 
-/// `next` if it is a path below the console's root as [`Link`] writes it; else the overview.
+/// Returns `next` if it is a path under the console's root in the format that [`Link`] produces, and otherwise the path
+/// of the overview.
 fn own_path(next: &str) -> String {
     let path = next.split('?').next().unwrap_or_default();
     let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~%/?&=".contains(&byte));

@@ -1,5 +1,5 @@
-//! The three coordinators read what Kafka wrote, and what Ottla wrote earlier. The files in `golden/` come from
-//! compat-tests/coordinators, which also lets Kafka read what Ottla writes now.
+//! Tests that the three coordinators can read what Kafka wrote, and what earlier versions of Ottla wrote. The files in
+//! `golden/` come from compat-tests/coordinators, which also checks that Kafka can read what Ottla writes now.
 
 use bytes::Bytes;
 

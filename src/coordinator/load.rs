@@ -1,7 +1,7 @@
-//! Loads a state machine from its journal: what a new leader does before it serves.
+//! Loads a state machine from its journal, which a new leader does before it serves requests.
 //!
-//! Invariants: records and transaction markers are replayed in the order of their offsets, as they were live. Only
-//! records of unknown types are skipped: a journal that cannot be read completely is not served.
+//! Invariants: records and transaction markers are replayed in offset order, as they were applied originally. Only
+//! records of unknown types are skipped: a shard whose journal cannot be read completely does not serve requests.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -19,9 +19,9 @@ const READ_BYTES: usize = 1 << 20;
 /// Why a shard could not be loaded.
 #[derive(Debug)]
 pub(super) enum LoadFailure {
-    /// The journal refused to be read.
+    /// Reading the journal failed.
     Journal(ErrorCode),
-    /// The journal holds malformed bytes; says where.
+    /// The journal contains malformed data. The message gives the location.
     Unreadable(String),
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn load<S: Shard>(journal: &dyn Journal, mut shard: S) -> Resul
     Ok(shard)
 }
 
-/// Replays whole batches, leaving out records before `from`, and returns the offset after them.
+/// Replays whole batches, skipping records before `from`, and returns the offset after them.
 fn replay_batches<S: Shard>(shard: &mut S, from: Offset, batches: Bytes) -> Result<Offset, String> {
     let mut next = from;
     for batch in ottla_records::batches(batches) {

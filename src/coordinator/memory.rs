@@ -1,4 +1,5 @@
-//! Which parts of the memory budget a shard counts against. It is no method, because the trait `Shard` is exported.
+//! Charges a shard's memory to the parts of the memory budget. This is not a method of the `Shard` trait, because that
+//! trait is exported.
 
 use std::any::Any;
 
@@ -7,12 +8,12 @@ use crate::share::ShareStateShard;
 use crate::transaction::TransactionShard;
 use ottla_base::memory::MemoryBudget;
 
-/// What the budget has counted for one shard: as groups, as members, and as producers.
+/// The memory charged to the budget for one shard, in three parts: groups, members and producers.
 #[derive(Default)]
 pub(crate) struct CountedMemory([usize; 3]);
 
 impl CountedMemory {
-    /// Counts `shard` as it is now. Anything that is not a known shard counts as nothing.
+    /// Updates the charge to the current size of `shard`. An unknown shard type counts as zero.
     pub(crate) fn update(&mut self, shard: &dyn Any, budget: &MemoryBudget) {
         let [groups, members] = shard.downcast_ref().map_or([0, 0], GroupShard::bytes);
         let shares = shard.downcast_ref().map_or(0, ShareStateShard::bytes);

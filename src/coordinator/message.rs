@@ -1,8 +1,9 @@
-//! The format of keys and values in internal topics: that of Kafka's generated messages, as tables.
+//! The format of keys and values in internal topics. It is the format of Kafka's generated messages, defined here by
+//! tables of fields.
 //!
 //! Invariants: integers are big endian. Flexible versions (KIP-482) have compact lengths, and each of their structures
-//! ends with tagged fields, of which those at their default are left out. Reading never panics, allocates no more than
-//! the bytes that are there, and copies everything out, so that small state never keeps a large read in memory.
+//! ends with tagged fields; a tagged field with its default value is omitted. Reading never panics, allocates no more
+//! than the input contains, and copies all data out, so that small state never keeps a large read buffer in memory.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ottla_base::ids::KafkaUuid;
 use ottla_base::varint::put_varint;
 
-/// The longest string of a version that is not flexible, in bytes of UTF-8. Kafka refuses longer ones while it parses a
-/// request; whatever takes names from a request keeps to it, and writing asserts it.
+/// The maximum length of a string in a non-flexible version, in bytes of UTF-8. Kafka rejects longer strings while it
+/// parses a request. Code that takes names from a request must enforce this limit, and the writer asserts it.
 pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Writes the content of a tagged field.
@@ -32,13 +33,13 @@ pub struct MessageReader<'a> {
     is_flexible: bool,
 }
 
-/// A type that messages have fields of.
+/// A type that can be a field of a message.
 pub trait MessageField: Sized {
-    /// True if a tagged field of this type is written even at its default.
+    /// True if a tagged field of this type is written even when it has its default value.
     const IS_ALWAYS_TAGGED: bool = false;
 
     fn write(&self, out: &mut MessageWriter);
-    /// Reads a field. `name` is for the error, which says what is wrong with the bytes.
+    /// Reads a field. `name` is used in the error message, which describes what is wrong with the bytes.
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<Self, String>;
 
     /// Writes the field as the content of a tag.
@@ -53,7 +54,7 @@ pub trait MessageField: Sized {
 
 /// A value in an internal topic: its version, an i16, and the fields of that version.
 pub trait RecordValue: MessageField {
-    /// The newest version that can be read; all before it can, too.
+    /// The newest version that can be read. All earlier versions can be read too.
     const VERSION_MAX: i16;
     /// The first version that is flexible.
     const VERSION_FLEXIBLE: i16;
@@ -61,14 +62,14 @@ pub trait RecordValue: MessageField {
     /// The version to write.
     fn version(&self) -> i16;
 
-    /// Fills in what an old version lacks and other fields tell.
+    /// Fills in the fields that an old version lacks, by deriving them from other fields.
     fn complete(&mut self) {}
 
     fn encode(&self) -> Bytes {
         self.encode_as(self.version())
     }
 
-    /// Writes the value in a version that its reader asked for.
+    /// Encodes the value in the version that its reader requested.
     fn encode_as(&self, version: i16) -> Bytes {
         let bytes = BytesMut::with_capacity(64);
         let mut out = MessageWriter { bytes, version, is_flexible: version >= Self::VERSION_FLEXIBLE };
@@ -77,8 +78,8 @@ pub trait RecordValue: MessageField {
         out.bytes.freeze()
     }
 
-    /// Reads a value that a client sent, and its version. Of versions to come it reads what it knows: they only append
-    /// fields.
+    /// Decodes a value that a client sent, and returns it with its version. For future versions, which only append
+    /// fields, the known fields are read.
     fn decode_from_client(bytes: &[u8]) -> Result<(i16, Self), String> {
         let mut message = MessageReader { rest: bytes, version: 0, is_flexible: false };
         let version = i16::read(&mut message, "version")?;
@@ -105,14 +106,14 @@ pub trait RecordValue: MessageField {
     }
 }
 
-/// Writes the fields of a request or an answer in a flexible version.
+/// Encodes the fields of a request or response in a flexible version.
 pub fn encode_message(message: &impl MessageField, version: i16) -> Bytes {
     let mut out = MessageWriter { bytes: BytesMut::with_capacity(256), version, is_flexible: true };
     message.write(&mut out);
     out.bytes.freeze()
 }
 
-/// Reads the fields of a request or an answer in a flexible version; and how many bytes are behind them.
+/// Decodes the fields of a request or response in a flexible version. Also returns the number of trailing bytes.
 pub fn decode_message<T: MessageField>(bytes: &[u8], version: i16) -> Result<(T, usize), String> {
     let mut message = MessageReader { rest: bytes, version, is_flexible: true };
     let value = T::read(&mut message, "message")?;
@@ -134,10 +135,10 @@ pub fn decode_key(bytes: &[u8]) -> Result<(i16, MessageReader<'_>), String> {
 }
 
 impl MessageWriter {
-    /// Writes a length. Strings count in i16, bytes and arrays in i32; flexible versions write all of them as varint,
-    /// one higher. -1 is null.
+    /// Writes a length: an i16 for strings, and an i32 for bytes and arrays. Flexible versions write length + 1 as a
+    /// varint instead. -1 means null.
     fn length(&mut self, length: Option<usize>, is_string: bool) {
-        // Everything comes from a request, and a request is shorter than this.
+        // Every field comes from a request, and requests are smaller than this limit.
         let length = length.map_or(-1, |length| i32::try_from(length).expect("a field is shorter than 2 GiB"));
         if self.is_flexible {
             self.varint(length.wrapping_add(1) as u32);
@@ -209,7 +210,7 @@ impl<'a> MessageReader<'a> {
         }
     }
 
-    /// Reads the tagged fields that end a structure; `read` reads one with a tag that it knows.
+    /// Reads the tagged fields at the end of a structure. `read` decodes a field if it knows the tag.
     pub fn tagged_fields(
         &mut self,
         mut read: impl FnMut(u32, &mut MessageReader<'a>) -> Result<bool, String>,
@@ -261,7 +262,7 @@ impl MessageField for bool {
     }
 }
 
-/// A time that may be missing: -1 then.
+/// An optional timestamp, encoded as -1 if it is absent.
 impl MessageField for Option<i64> {
     fn write(&self, out: &mut MessageWriter) {
         self.unwrap_or(-1).write(out);
@@ -331,13 +332,13 @@ impl MessageField for Option<Bytes> {
     }
 }
 
-/// A structure that may be null. A byte in front says whether it is there: 1, or else -1; in a tag, 1 or else 0.
+/// A nullable structure. A leading byte is 1 if the structure is present, and otherwise -1 (or 0 in a tagged field).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NullableStruct<T>(pub Option<T>);
 
 impl<T: MessageField> MessageField for NullableStruct<T> {
-    /// Kafka takes a missing tag for a structure of defaults, not for null. Here it is null, because Ottla once wrote
-    /// null so, and no member of Kafka's has a structure of defaults.
+    /// Kafka reads a missing tag as a structure of default values, not as null. Ottla reads it as null, because it once
+    /// wrote null that way, and no member written by Kafka has a structure of default values.
     const IS_ALWAYS_TAGGED: bool = true;
 
     fn write(&self, out: &mut MessageWriter) {
@@ -373,7 +374,7 @@ impl<T: MessageField> MessageField for Option<Vec<T>> {
 
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<Option<Vec<T>>, String> {
         let Some(count) = message.length(false, name)? else { return Ok(None) };
-        // The count is not believed: each element takes bytes that must be there.
+        // The count is not trusted for allocation: each element must be backed by bytes in the input.
         let mut elements = Vec::new();
         for _ in 0..count {
             elements.push(T::read(message, name)?);
@@ -392,7 +393,7 @@ impl<T: MessageField> MessageField for Vec<T> {
         Option::<Vec<T>>::read(message, name)?.ok_or_else(|| format!("{name} is null"))
     }
 
-    /// Kafka's tagged arrays may be null, which says no more than an empty one.
+    /// Kafka's tagged arrays may be null, which is equivalent to an empty array.
     fn read_tagged(message: &mut MessageReader<'_>, name: &str) -> Result<Vec<T>, String> {
         Option::<Vec<T>>::read(message, name).map(Option::unwrap_or_default)
     }
@@ -505,8 +506,8 @@ macro_rules! of_one_version {
     )*};
 }
 
-/// Defines the records of an internal topic as a table: the types in their keys (the first one is written), a variant,
-/// the fields of the key and the value. No value is a tombstone.
+/// Defines the records of an internal topic as a table. Each row has the record type numbers used in keys (the first is
+/// the one written), the enum variant, the key type and the value type. A record without a value is a tombstone.
 macro_rules! record_types {
     (
         $(#[$attribute:meta])*
@@ -529,8 +530,8 @@ macro_rules! record_types {
                 )*}
             }
 
-            /// Reads a record back. `None` if its type is not in the table; the error says what is wrong with the
-            /// bytes.
+            /// Decodes a record. Returns `None` if its type is not in the table. The error describes what is wrong with
+            /// the bytes.
             pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<$name>, String> {
                 let (record_type, mut message) = decode_key(key)?;
                 match record_type {

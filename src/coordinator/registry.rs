@@ -1,8 +1,8 @@
-//! The shards of an internal topic on this broker, by partition and by the keys they own.
+//! The shards of an internal topic on this broker, looked up by partition or by the keys that they own.
 //!
-//! Invariants: at most one shard per partition; starting another stops the first. The map is a snapshot that is swapped
-//! whole, so a request takes no lock. A request is in its shard's mailbox when [`Shards::send`] returns: two requests
-//! of one caller are decided in their order.
+//! Invariants: there is at most one shard per partition; starting another stops the first. The map is a snapshot that
+//! is swapped atomically, so a request takes no lock. A request is in its shard's mailbox when [`Shards::send`]
+//! returns, so two requests from one caller are decided in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,21 +46,21 @@ impl<S: Shard> Shards<S> {
         Shards { options: Arc::new(options), hosted: Arc::default() }
     }
 
-    /// This broker leads `partition`: its shard starts to load from `journal` and then serves. A shard of an earlier
-    /// leadership is stopped.
+    /// Starts the shard of a `partition` that this broker now leads. The shard loads from `journal` and then serves
+    /// requests. Any shard from an earlier leadership term is stopped.
     pub fn start(&self, partition: PartitionIndex, journal: Arc<dyn Journal>) {
         let name = TopicPartition::new(self.options.topic, partition);
         let shard = Arc::new(HostedShard::start(self.options.clone(), name, journal));
         self.change(partition, |hosted| hosted.insert(partition, shard.clone()));
     }
 
-    /// This broker does not lead `partition` any longer: its shard ends, and requests that it has not answered are
-    /// answered with `NotCoordinator`.
+    /// Stops the shard of a `partition` that this broker no longer leads. Its pending requests fail with
+    /// `NotCoordinator`.
     pub fn stop(&self, partition: PartitionIndex) {
         self.change(partition, |hosted| hosted.remove(&partition));
     }
 
-    /// Changes the shard of a partition, and stops the one that was there.
+    /// Replaces or removes the shard of a partition, and stops the previous one.
     fn change<T>(&self, partition: PartitionIndex, change: impl Fn(&mut HostedShards<S>) -> T) {
         let before = self.hosted.rcu(|hosted| {
             let mut next = (**hosted).clone();
@@ -90,7 +90,7 @@ impl<S: Shard> Shards<S> {
         Box::pin(async move { response?.await.map(A::answer) })
     }
 
-    /// Sends a request to every shard on this broker; the answers are in the order of the partitions.
+    /// Sends a request to every shard on this broker. The responses are in partition order.
     pub fn send_to_all<A: TypedRequest<S> + Clone>(
         &self,
         request: &A,
@@ -103,8 +103,8 @@ impl<S: Shard> Shards<S> {
         Box::pin(future::join_all(responses).map(typed))
     }
 
-    /// Appends the marker to a partition of the topic, behind what its shard has decided. The shard then ends the
-    /// transaction, and the future resolves when the marker is committed.
+    /// Appends the marker to a partition of the topic, after the earlier decisions of its shard. The shard then ends
+    /// the transaction, and the future resolves when the marker is committed.
     pub fn write_marker(
         &self,
         partition: PartitionIndex,
@@ -126,7 +126,7 @@ impl<S: Shard> Shards<S> {
     }
 }
 
-/// The coordinators of this broker by their internal topics, to be told where leadership changes.
+/// The coordinators of this broker, keyed by internal topic, so that they can be notified of leadership changes.
 #[derive(Default)]
 pub struct Coordinators(BTreeMap<&'static str, LeadershipListener>);
 
@@ -144,8 +144,8 @@ impl Coordinators {
         self.0.insert(topic, Box::new(listener));
     }
 
-    /// This broker leads the partition now, with this journal; without one it does not any longer. Partitions of
-    /// topics without a coordinator are ignored.
+    /// Reports a leadership change. With a journal, this broker now leads the partition; with `None`, it no longer
+    /// does. Partitions of topics without a coordinator are ignored.
     pub fn leadership_changed(&self, topic: &str, partition: PartitionIndex, journal: Option<Arc<dyn Journal>>) {
         if let Some(listener) = self.0.get(topic) {
             listener(partition, journal);

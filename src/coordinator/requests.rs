@@ -1,6 +1,6 @@
-//! The requests to a state machine as a table: each is a type of its own, with its own type of answer.
+//! The table of requests to a state machine. Each request is a separate type with its own response type.
 
-/// Defines the request and the answer of a shard, as enums over the rows of the table:
+/// Defines the request and response enums of a shard, with one variant for each row of the table:
 ///
 /// ```text
 /// typed_requests! {
@@ -31,7 +31,7 @@ macro_rules! typed_requests {
             }
 
             fn answer(answer: $answers) -> $answer {
-                // A table may have one row only.
+                // A table may have only one row.
                 #[allow(unreachable_patterns)]
                 match answer {
                     $answers::$request(answer) => answer,

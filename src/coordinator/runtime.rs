@@ -1,9 +1,11 @@
-//! Runs one shard as an actor with a mailbox, a journal, timers, and answers that wait for their commit.
+//! Runs one shard as an actor with a mailbox, a journal, timers, and responses that wait for their records to be
+//! committed.
 //!
 //! Invariants: the actor is the only owner of its state machine. A decision's records are replayed after the journal
-//! accepted them and before the next decision. An answer leaves when `committed ≥ the end of the journal when it was
-//! decided`. `parked` is in the order of those offsets. A request whose `oneshot` is dropped is answered with
-//! `NotCoordinator`, so whatever ends the actor (lost leadership, a stop, a panic) answers every request that waits.
+//! has accepted them and before the next decision. A response is sent when
+//! `committed ≥ the end of the journal when it was decided`, and `parked` is ordered by those offsets. A request whose
+//! `oneshot` is dropped fails with `NotCoordinator`, so whatever ends the actor (lost leadership, a stop, a panic) also
+//! completes every pending request.
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,26 +37,27 @@ use ottla_config::Config;
 use ottla_image::ClusterImage;
 use ottla_records::BatchBuilder;
 
-/// Requests that may wait for one shard. More are refused with `CoordinatorNotAvailable`, which clients retry.
+/// The maximum number of requests queued for one shard. Further requests are rejected with `CoordinatorNotAvailable`,
+/// which clients retry.
 pub const MAILBOX_REQUESTS_MAX: usize = 1024;
 /// Pause before a shard that failed is loaded again.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
-/// Pause before a timer fires again whose decision the journal refused.
+/// Pause before a timer fires again after the journal rejected its decision.
 const TIMER_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The longest delay of a timer: ten years, which keeps the arithmetic of instants in range.
+/// The maximum delay of a timer: ten years, which keeps `Instant` arithmetic from overflowing.
 const TIMER_DELAY_MS_MAX: i64 = 10 * 365 * 24 * 3600 * 1000;
 
 /// Returns the current image.
 pub type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 
-/// What all shards of one coordinator run with.
+/// The options shared by all shards of one coordinator.
 pub struct CoordinatorOptions {
     pub env: Env,
     /// The internal topic that the shards live in.
     pub topic: &'static str,
     pub images: Images,
     pub config: Arc<ArcSwap<Config>>,
-    /// An answer waits for its commit for this long at most.
+    /// The maximum time that a response waits for its records to be committed.
     pub commit_timeout: Duration,
 }
 
@@ -65,10 +68,10 @@ pub struct HostedShard<S: Shard> {
     task: AbortHandle,
 }
 
-/// Where the answer to a request goes. An answer to a client that hung up is dropped.
+/// The channel for the response to a request. If the client has disconnected, the response is dropped.
 type ReplySender<A> = oneshot::Sender<Result<A, ErrorCode>>;
 
-/// What a shard is to do, and where the answer goes.
+/// A message to a shard, with the channel for its response.
 enum ShardMessage<S: Shard> {
     Request(S::Request, ReplySender<S::Answer>),
     WriteMarker(TransactionMarker, ReplySender<()>),
@@ -92,12 +95,12 @@ impl<S: Shard> HostedShard<S> {
         HostedShard { mailbox, task: env.spawn(run(context, messages)).abort_handle() }
     }
 
-    /// Puts the request into the mailbox before it returns; the future resolves to the answer.
+    /// Enqueues the request in the mailbox before returning. The future resolves to the response.
     pub fn send(&self, request: S::Request) -> BoxFuture<'static, Result<S::Answer, ErrorCode>> {
         self.enqueue(|reply| ShardMessage::Request(request, reply))
     }
 
-    /// Ends a transaction behind all earlier requests; the future resolves when the marker is committed.
+    /// Ends a transaction after all earlier requests. The future resolves when the marker is committed.
     pub fn write_marker(&self, marker: TransactionMarker) -> BoxFuture<'static, Result<(), ErrorCode>> {
         self.enqueue(|reply| ShardMessage::WriteMarker(marker, reply))
     }
@@ -107,7 +110,8 @@ impl<S: Shard> HostedShard<S> {
         message: impl FnOnce(ReplySender<A>) -> ShardMessage<S>,
     ) -> BoxFuture<'static, Result<A, ErrorCode>> {
         let (reply, response) = oneshot::channel();
-        // The code if the request is dropped: because the mailbox is full, or by an actor that ends before it answers.
+        // The error code if the request is dropped, either because the mailbox is full or because the actor ends before
+        // responding.
         let dropped = match self.mailbox.try_send(message(reply)) {
             Err(TrySendError::Full(_)) => ErrorCode::CoordinatorNotAvailable,
             Ok(()) | Err(TrySendError::Closed(_)) => ErrorCode::NotCoordinator,
@@ -115,13 +119,13 @@ impl<S: Shard> HostedShard<S> {
         Box::pin(async move { response.await.unwrap_or(Err(dropped)) })
     }
 
-    /// Ends the shard. It decides nothing more, and requests that still wait are answered with `NotCoordinator`.
+    /// Stops the shard. It makes no further decisions, and pending requests fail with `NotCoordinator`.
     pub fn stop(&self) {
         self.task.abort();
     }
 }
 
-/// What a shard runs with, whatever is loaded into it.
+/// The environment of a shard, independent of the state that is loaded into it.
 struct ShardContext {
     options: Arc<CoordinatorOptions>,
     name: TopicPartition,
@@ -133,7 +137,7 @@ impl ShardContext {
         &self.options.env
     }
 
-    /// Calls `decide` with the time, the image and the settings of this moment.
+    /// Calls `decide` with the current time, image and settings.
     fn in_context<T>(&self, decide: impl FnOnce(&DecisionContext<'_>) -> T) -> T {
         let image = (self.options.images)();
         let config = self.options.config.load();
@@ -143,15 +147,15 @@ impl ShardContext {
 
 /// Why a shard stopped serving.
 enum ShardEnd {
-    /// Every [`HostedShard`] is dropped.
+    /// Every [`HostedShard`] was dropped.
     Unreachable,
     /// The journal has another leader, or its disk failed.
     JournalLost(ErrorCode),
-    /// A failure that loading again may cure.
+    /// A failure that reloading may fix.
     Failed(String),
 }
 
-/// Loads and serves, again and again until the shard is stopped or loses its journal.
+/// Loads the shard and serves requests, reloading after failures, until the shard is stopped or loses its journal.
 async fn run<S: Shard>(context: ShardContext, mut mailbox: mpsc::Receiver<ShardMessage<S>>) {
     loop {
         let outcome = AssertUnwindSafe(load_and_serve(&context, &mut mailbox)).catch_unwind().await;
@@ -186,7 +190,7 @@ async fn load_and_serve<S: Shard>(context: &ShardContext, mailbox: &mut mpsc::Re
     };
     let took_ms = context.env().now().duration_since(started).as_millis() as u64;
     match context.journal.log_end() {
-        // A new broker has fifty empty shards, which are not worth fifty lines.
+        // A new broker has fifty empty shards, which do not justify fifty log lines at info level.
         0 => tracing::debug!(shard = %context.name, "the coordinator has no state to load from this partition"),
         end => tracing::info!(shard = %context.name, end, took_ms, "coordinator partition loaded"),
     }
@@ -194,13 +198,14 @@ async fn load_and_serve<S: Shard>(context: &ShardContext, mailbox: &mut mpsc::Re
 }
 
 /// Waits until the whole journal is committed, and replays it. An uncommitted record may be unknown to the next leader,
-/// and it may not be on this disk yet, where the load reads.
+/// and may not yet be on the local disk, from which the load reads.
 async fn load_committed<S: Shard>(context: &ShardContext) -> Result<S, LoadFailure> {
     context.journal.committed(context.journal.log_end()).await.map_err(LoadFailure::Journal)?;
     load(&*context.journal, S::default()).await
 }
 
-/// The output of `work`; requests are refused meanwhile, because the shard is loading. `None` if the mailbox is closed.
+/// Runs `work` and returns its output, rejecting requests in the meantime because the shard is loading. Returns `None`
+/// if the mailbox is closed.
 async fn refuse_during<S: Shard, T>(
     mailbox: &mut mpsc::Receiver<ShardMessage<S>>,
     work: impl Future<Output = T>,
@@ -218,23 +223,23 @@ async fn refuse_during<S: Shard, T>(
     }
 }
 
-/// A loaded shard, until something ends it.
+/// A shard that is loaded and serving requests.
 struct ServingShard<'a, S: Shard> {
     context: &'a ShardContext,
     shard: S,
     timers: Timers<S::Timer>,
-    /// Where answers go, until a decision answers.
+    /// The response channels of requests that no decision has responded to yet.
     replies: BTreeMap<RequestId, ReplySender<S::Answer>>,
     last_id: RequestId,
     /// The offset after the last record appended.
     appended: Offset,
     /// The offset below which everything is known to be committed.
     committed: Offset,
-    /// Answers that wait for the commit point.
+    /// Responses that are waiting for the commit point.
     parked: VecDeque<Parked>,
-    /// The wait for the offset of the first parked answer.
+    /// The pending wait for the offset of the first parked response to be committed.
     wait: Option<CommitWait>,
-    /// What the memory budget has counted for the shard.
+    /// The memory charged to the budget for this shard.
     counted: CountedMemory,
 }
 
@@ -245,10 +250,10 @@ impl<S: Shard> Drop for ServingShard<'_, S> {
 }
 
 struct Parked {
-    /// The answer leaves when everything below this offset is committed.
+    /// The response is sent once everything below this offset is committed.
     at: Offset,
     deadline: Instant,
-    /// Sends the answer, or a refusal.
+    /// Sends the response, or an error.
     reply: Box<dyn FnOnce(Result<(), ErrorCode>) + Send>,
 }
 
@@ -286,7 +291,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             self.counted.update(&self.shard, self.context.env().memory());
             let timer_deadline = self.timers.first_deadline();
             let commit_deadline = self.parked.front().map(|first| first.deadline);
-            // In this fixed order answers leave before new requests are read.
+            // This fixed order ensures that responses are sent before new requests are read.
             let outcome = tokio::select! {
                 biased;
                 end = commit_passed(&mut self.wait) => self.release(end),
@@ -304,7 +309,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         }
     }
 
-    /// Decides a request. The error says that the journal is lost, here and below.
+    /// Decides a request. Here and in the following methods, an error means that the journal is lost.
     fn decide(&mut self, request: S::Request, reply: ReplySender<S::Answer>) -> Result<(), ErrorCode> {
         self.last_id += 1;
         let id = self.last_id;
@@ -315,14 +320,14 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             return Err(code);
         }
         tracing::debug!(shard = %self.context.name, %code, "coordinator write rejected");
-        // Nothing was appended, so the refusal waits for no commit.
+        // Nothing was appended, so the error response does not have to wait for a commit.
         if let Some(reply) = self.replies.remove(&id) {
             drop(reply.send(Err(S::client_code(code))));
         }
         Ok(())
     }
 
-    /// Appends a marker behind everything that was decided, and replays it.
+    /// Appends a marker after all earlier decisions, and replays it.
     fn write_marker(&mut self, marker: TransactionMarker, reply: ReplySender<()>) -> Result<(), ErrorCode> {
         match self.context.journal.append_marker(&marker) {
             Ok(appended) => {
@@ -338,7 +343,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         Ok(())
     }
 
-    /// Decides what follows from the first timer that is due.
+    /// Fires the first timer that is due, and applies its decision.
     fn fire_timer(&mut self) -> Result<(), ErrorCode> {
         let now = self.context.env().now();
         let Some(timer) = self.timers.pop_due(now) else { return Ok(()) };
@@ -356,8 +361,8 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         }
     }
 
-    /// Appends and replays the records, adopts the soft state, changes timers and parks answers; or does nothing and
-    /// returns the journal's refusal.
+    /// Appends and replays the records, adopts the soft state, updates the timers and parks the responses. If the
+    /// journal rejects the records, does nothing and returns the journal's error.
     fn carry_out(&mut self, decision: Decision<S>) -> Result<(), ErrorCode> {
         let Decision { records, transaction, next, answers: responses, timers } = decision;
         if !records.is_empty() {
@@ -375,7 +380,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         }
         self.change_timers(timers);
         for (id, response) in responses {
-            // The first answer holds.
+            // Only the first response to a request is sent.
             let Some(reply) = self.replies.remove(&id) else { continue };
             self.reply_when_committed(move |outcome| drop(reply.send(outcome.map_err(S::client_code).and(response))));
         }
@@ -402,7 +407,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         self.context.journal.append(batch, verified)
     }
 
-    /// Calls `reply` once everything appended so far is committed, or with the reason why that cannot be awaited.
+    /// Calls `reply` once everything appended so far is committed, or with the error that ended the wait.
     fn reply_when_committed(&mut self, reply: impl FnOnce(Result<(), ErrorCode>) + Send + 'static) {
         if self.committed >= self.appended {
             return reply(Ok(()));
@@ -422,7 +427,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         }
     }
 
-    /// Sends the answers that waited for the commit point to get where it is now.
+    /// Sends the parked responses whose offsets the commit point has now reached.
     fn release(&mut self, end: Result<Offset, ErrorCode>) -> Result<(), ErrorCode> {
         self.wait = None;
         self.committed = self.committed.max(end?);
@@ -434,7 +439,8 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         Ok(())
     }
 
-    /// Refuses requests whose records the in-sync replicas did not confirm in time. The records may still be committed.
+    /// Fails requests whose records the in-sync replicas did not acknowledge in time. The records may still be
+    /// committed.
     fn expire_parked(&mut self) -> Result<(), ErrorCode> {
         let now = self.context.env().now();
         while self.parked.front().is_some_and(|first| first.deadline <= now) {
@@ -456,7 +462,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
     }
 }
 
-/// Resolves with the offset that is waited for; never without a wait.
+/// Resolves with the awaited offset once it is committed. Never resolves if `wait` is `None`.
 async fn commit_passed(wait: &mut Option<CommitWait>) -> Result<Offset, ErrorCode> {
     match wait {
         Some(wait) => (&mut wait.passed).await.map(|()| wait.end),
@@ -464,7 +470,7 @@ async fn commit_passed(wait: &mut Option<CommitWait>) -> Result<Offset, ErrorCod
     }
 }
 
-/// Resolves at `deadline`; never without one.
+/// Resolves at `deadline`. Never resolves if it is `None`.
 async fn sleep_until(env: &Env, deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => env.sleep_until(deadline).await,
@@ -472,14 +478,14 @@ async fn sleep_until(env: &Env, deadline: Option<Instant>) {
     }
 }
 
-/// The instant at which an unadjusted wall clock shows `deadline_ms`. Timers run on the monotonic clock, so that a step
-/// of the wall clock expires no session.
+/// The instant at which the wall clock will show `deadline_ms`, if it is not adjusted. Timers run on the monotonic
+/// clock, so that a jump of the wall clock does not expire sessions.
 fn instant_at(deadline_ms: WallMillis, wall_ms: WallMillis, now: Instant) -> Instant {
     let delay_ms = deadline_ms.saturating_sub(wall_ms).clamp(0, TIMER_DELAY_MS_MAX);
     now + Duration::from_millis(delay_ms.unsigned_abs())
 }
 
-/// True for codes that say that this broker cannot write the journal any longer.
+/// True for error codes that mean that this broker can no longer write to the journal.
 fn loses_journal(code: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(

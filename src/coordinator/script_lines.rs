@@ -1,8 +1,8 @@
-//! The lines of the scripts that test the state machines.
+//! Parses the lines of the scripts that test the state machines.
 
 use std::collections::BTreeMap;
 
-/// The words of a line: a verb, what stands by itself, and what has a name.
+/// A parsed line: a verb, positional arguments, and named arguments.
 pub struct ScriptLine<'a> {
     pub verb: &'a str,
     pub plain: Vec<&'a str>,

@@ -1,9 +1,10 @@
-//! The interface between the runtime and a replicated state machine: `Shard` decides, `Journal` is its log.
+//! The interface between the runtime and a replicated state machine: `Shard` makes the decisions, and `Journal` is its
+//! log.
 //!
-//! Invariants: `decide` and `expire` change nothing, and use neither clock nor randomness: the time is an argument,
-//! random ids come with the request. Hard state changes only in `replay` and `end_transaction`, soft state only in
-//! `begin` and `adopt`, and only after the journal accepted the decision's records. Replaying the journal into a new
-//! shard gives the hard state of the live one.
+//! Invariants: `decide` and `expire` change nothing, and use neither clock nor randomness: the time is an argument, and
+//! random ids come with the request. Hard (persisted) state changes only in `replay` and `end_transaction`. Soft
+//! (in-memory) state changes only in `begin` and `adopt`, and only after the journal has accepted the decision's
+//! records. Replaying the journal into a new shard reproduces the hard state of the live one.
 
 use std::fmt::Debug;
 
@@ -18,53 +19,53 @@ use ottla_image::ClusterImage;
 use ottla_records::Codec;
 pub use ottla_records::TransactionMarker;
 
-/// Names a request within one shard until it is answered. A state machine may keep the id (of a parked JoinGroup) and
-/// answer in a later decision. Ids are not used again before the next load.
+/// Identifies a request within one shard until it has a response. A state machine may keep the id (of a parked
+/// JoinGroup, for example) and respond in a later decision. Ids are not reused before the next load.
 pub type RequestId = u64;
 
 /// A replicated state machine: the groups or the transactions of one partition of an internal topic. The
 /// default is the state of an empty journal.
 pub trait Shard: Default + Send + 'static {
-    /// What clients want. It brings along whatever randomness the decision may need (new member ids).
+    /// A client request. It carries any random values that the decision may need (new member ids).
     type Request: Send + 'static;
     type Answer: Send + 'static;
-    /// One fact of the journal.
+    /// One record of the journal.
     type Record: Clone + Send + 'static;
     /// The next value of the one soft object a decision touches (members joining, parked ids, deadlines).
     type Soft: Send + 'static;
-    /// Names a timer. Setting the same name again moves its deadline.
+    /// Identifies a timer. Setting the same timer again moves its deadline.
     type Timer: Ord + Clone + Send + Debug + 'static;
 
-    /// Decides one request. Either the decision answers `id`, or `next` remembers it for a later decision.
+    /// Decides one request. Either the decision responds to `id`, or `next` keeps the id for a later decision.
     fn decide(&self, context: &DecisionContext<'_>, request: Self::Request, id: RequestId) -> Decision<Self>;
 
-    /// Decides what follows from a timer that fired; by then the timer is no longer set. If the journal refuses the
-    /// decision, the same timer fires again a little later.
+    /// Decides what to do when a timer fires; by then the timer is no longer set. If the journal rejects the decision,
+    /// the same timer fires again shortly afterwards.
     fn expire(&self, context: &DecisionContext<'_>, timer: &Self::Timer) -> Decision<Self>;
 
-    /// Applies one record, at `offset` of the journal: with [`Shard::end_transaction`] the only writer of hard state,
-    /// live and at load. A record with a `transaction` is part of the open transaction of this producer, and takes
-    /// effect when that is committed.
+    /// Applies the record at `offset` of the journal. This and [`Shard::end_transaction`] are the only writers of hard
+    /// state, both while serving and while loading. A record with a `transaction` is part of that producer's open
+    /// transaction, and takes effect when the transaction commits.
     fn replay(&mut self, offset: Offset, record: Self::Record, transaction: Option<ProducerId>);
 
-    /// Ends the transaction of `producer`, whose marker stands at `offset`: its records take effect now, or never. The
-    /// default is for state machines without transactional records.
+    /// Ends the transaction of `producer`, whose marker is at `offset`: its records take effect now, or are discarded.
+    /// The default implementation is for state machines without transactional records.
     fn end_transaction(&mut self, _offset: Offset, _producer: ProducerId, _committed: bool) {}
 
     /// Takes over the soft state of a decision, after its records were appended and replayed.
     fn adopt(&mut self, next: Self::Soft);
 
-    /// The journal has been replayed, and soft state counts from `now`.
+    /// Called after the journal has been replayed. Soft state is tracked from `now` on.
     fn begin(&mut self, _now: WallMillis) {}
 
     /// The timers to set once the journal has been replayed and before the first request is decided.
     fn loaded(&self, context: &DecisionContext<'_>) -> Vec<TimerChange<Self::Timer>>;
 
-    /// Translates the error of a request that was not decided, or whose decision was dropped, into one that clients of
-    /// this coordinator know. The runtime refuses with `CoordinatorLoadInProgress`, `CoordinatorNotAvailable` (too many
-    /// requests wait) and `NotCoordinator` (another broker leads the partition); after a refused append with
-    /// `MessageTooLarge` (the records do not fit a batch) or the journal's own code. The default is what most of
-    /// Kafka's coordinators answer (`TransactionStateManager.appendTransactionToLog`).
+    /// Maps the error of a request that was not decided, or whose decision was dropped, to one that this coordinator's
+    /// clients understand. The runtime rejects requests with `CoordinatorLoadInProgress`, `CoordinatorNotAvailable`
+    /// (too many requests are queued) and `NotCoordinator` (another broker leads the partition). After a rejected
+    /// append, it uses `MessageTooLarge` (the records do not fit in a batch) or the journal's own code. The default
+    /// mapping is that of most Kafka coordinators (`TransactionStateManager.appendTransactionToLog`).
     fn client_code(code: ErrorCode) -> ErrorCode {
         match code {
             ErrorCode::UnknownTopicOrPartition
@@ -82,29 +83,29 @@ pub trait Shard: Default + Send + 'static {
         Codec::None
     }
 
-    /// Key and value of a record in the journal; no value is a tombstone.
+    /// Encodes a record as its key and value in the journal. A record without a value is a tombstone.
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
 
-    /// The record behind a key and value. `None`: a record of a type that this version does not know, skipped at load.
-    /// The error says what is wrong with the bytes, for the operator.
+    /// Decodes a record from its key and value. Returns `None` for a record type that this version does not know, which
+    /// is skipped during loading. The error tells the operator what is wrong with the bytes.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, String>;
 }
 
-/// The codec that a setting names by its number.
+/// Returns the codec for the numeric id in a setting.
 pub(super) fn codec_of(number: i32) -> Codec {
     i16::try_from(number).ok().and_then(Codec::from_id).expect("the table of settings allows no other number")
 }
 
-/// What a shard wants done. All of it happens, or, if the journal refuses the records, none of it.
+/// The effects that a shard requests. Either all of them happen, or, if the journal rejects the records, none does.
 pub struct Decision<S: Shard> {
-    /// Facts to append, as one batch, in this order. What does not fit one batch of the journal is refused whole
-    /// (`MessageTooLarge`), so a state machine with much to delete does it in several decisions.
+    /// Records to append as one batch, in this order. If they do not fit in one batch of the journal, all are rejected
+    /// (`MessageTooLarge`), so a state machine must split large deletions over several decisions.
     pub records: Vec<S::Record>,
     /// The transaction that the records are part of; `None` if they take effect at once.
     pub transaction: Option<OpenTransaction>,
     /// Soft state to adopt.
     pub next: Option<S::Soft>,
-    /// Answers to release once everything appended so far is committed.
+    /// Responses to release once everything appended so far is committed.
     pub answers: Vec<(RequestId, Result<S::Answer, ErrorCode>)>,
     /// Timers to set and cancel, in this order.
     pub timers: Vec<TimerChange<S::Timer>>,
@@ -116,24 +117,24 @@ impl<S: Shard> Decision<S> {
         Decision { records: Vec::new(), transaction: None, next: None, answers: Vec::new(), timers: Vec::new() }
     }
 
-    /// One answer, and nothing changes.
+    /// A decision with one response and no changes.
     pub fn answer(id: RequestId, response: S::Answer) -> Decision<S> {
         Decision { answers: vec![(id, Ok(response))], ..Decision::nothing() }
     }
 
-    /// One refusal, and nothing changes.
+    /// A decision that rejects one request and changes nothing.
     pub fn refuse(id: RequestId, code: ErrorCode) -> Decision<S> {
         Decision { answers: vec![(id, Err(code))], ..Decision::nothing() }
     }
 }
 
-/// One kind of request to the state machine `S`, with its own type of answer.
+/// One kind of request to the state machine `S`, with its own response type.
 pub trait TypedRequest<S: Shard>: Send + 'static {
     type Answer: Send + 'static;
 
     fn into_request(self) -> S::Request;
 
-    /// The answer to a request of this kind.
+    /// Extracts the typed response to a request of this kind.
     fn answer(answer: S::Answer) -> Self::Answer;
 }
 
@@ -145,11 +146,11 @@ pub struct DecisionContext<'a> {
     pub config: &'a Config,
 }
 
-/// The open transaction of a producer, as the batches that are part of it name it.
+/// A producer's open transaction, as identified in the batches that belong to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OpenTransaction {
     pub producer: ProducerIdentity,
-    /// What the transaction's own coordinator said before.
+    /// The result of the earlier verification by the transaction coordinator.
     pub verified: Verified,
 }
 
@@ -158,15 +159,15 @@ pub struct OpenTransaction {
 pub enum TimerChange<T> {
     /// Fire at this wall-clock time (at once if it has passed); replaces an earlier deadline of the same timer.
     Set(T, WallMillis),
-    /// Do not fire; no harm if it was not set.
+    /// Cancel the timer. Has no effect if it is not set.
     Cancel(T),
 }
 
-/// The log of a shard, during one leadership of its partition. When that ends, `append` and `committed` fail for good,
-/// so that a shard that has not noticed cannot write into its successor's log.
+/// The log of a shard during one leadership term of its partition. When the term ends, `append` and `committed` fail
+/// permanently, so that a shard that has not noticed cannot write into its successor's log.
 pub trait Journal: Send + Sync + 'static {
-    /// Appends one batch atomically and returns the offset after it, or refuses before an offset is assigned.
-    /// `verified` is for a batch that is part of a transaction.
+    /// Appends one batch atomically and returns the offset after it, or rejects it before an offset is assigned.
+    /// `verified` applies to a batch that is part of a transaction.
     fn append(&self, batch: Bytes, verified: Verified) -> Result<Offset, ErrorCode>;
 
     /// Appends a marker and returns its offset; `None` if it is there already.
@@ -182,10 +183,10 @@ pub trait Journal: Send + Sync + 'static {
     /// The offset after the last record appended.
     fn log_end(&self) -> Offset;
 
-    /// Whole batches that start with the one containing `from`: about `max_bytes`, at least one; also above the commit
-    /// point. Empty if nothing is left.
+    /// Reads whole batches, starting with the one that contains `from`: about `max_bytes`, and at least one batch.
+    /// Batches above the commit point are included. The result is empty if nothing is left.
     fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'static, Result<Bytes, ErrorCode>>;
 
-    /// The largest batch `append` takes, in bytes (`max.message.bytes` of the topic).
+    /// The largest batch that `append` accepts, in bytes (the topic's `max.message.bytes`).
     fn max_batch_bytes(&self) -> usize;
 }

@@ -1,8 +1,9 @@
-//! A state machine on which a script is played: what the runtime does with its decisions, without tasks and disks.
+//! A test harness that runs scripts against a state machine. It applies decisions as the runtime does, but without
+//! tasks or disks.
 //!
-//! A script is a list of lines: a request or the passing of time, and indented beneath it the records and answers that
-//! follow, in order. `UPDATE=1` rewrites what is beneath. After every line a new shard is loaded from the records so
-//! far and compared: replay ≡ live.
+//! A script is a list of lines. Each is a request or an advance of time, and the resulting records and responses are
+//! indented beneath it, in order. `UPDATE=1` rewrites this expected output. After every line, a new shard is loaded
+//! from the records so far and compared with the live one: replay ≡ live.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,31 +15,31 @@ use ottla_base::ids::{Offset, ProducerId, WallMillis};
 use ottla_config::{Config, Sources};
 use ottla_image::ClusterImage;
 
-/// A state machine with scripts.
+/// A state machine that can be tested with scripts.
 pub trait Scripted: Shard<Record: PartialEq> {
-    /// The folder of the state machine, which has its scripts in `scripts/`.
+    /// The directory of the state machine, which has its scripts in `scripts/`.
     const FOLDER: &'static str;
-    /// False if old versions of records lack fields, so that a record may not be read back as it was.
+    /// False if old record versions lack fields, so that a record may not survive an encode/decode round trip.
     const IS_READ_BACK_WHOLE: bool = true;
 
     /// Prepares the stage for the first line.
     fn set_up(stage: &mut Stage<Self>);
 
-    /// Plays a line that only this state machine has and that is no request; false for all others.
+    /// Runs a command that is specific to this state machine and is not a request. Returns false for all other lines.
     fn play(stage: &mut Stage<Self>, words: &ScriptLine<'_>) -> bool;
 
     fn request(words: &ScriptLine<'_>) -> Self::Request;
 
     fn show_record(record: &Self::Record) -> String;
 
-    /// Shows the answer to a request that began with `verb`.
+    /// Formats the response to a request whose line began with `verb`.
     fn show_response(id: RequestId, verb: &str, answer: Result<Self::Answer, ErrorCode>) -> String;
 
     /// Compares the hard state with that of a shard that was loaded from the same records.
     fn assert_same(&self, replayed: &Self);
 }
 
-/// What stands at one offset of the journal.
+/// The entry at one offset of the journal.
 enum Entered<R> {
     Record(R, Option<ProducerId>),
     Marker { producer: ProducerId, committed: bool },
@@ -55,7 +56,7 @@ pub struct Stage<S: Scripted> {
     timers: BTreeMap<S::Timer, WallMillis>,
     journal: Vec<Entered<S::Record>>,
     last_id: RequestId,
-    /// The verbs of requests without an answer.
+    /// The verbs of requests that have no response yet.
     unanswered: BTreeMap<RequestId, String>,
     said: Vec<String>,
 }
@@ -90,7 +91,7 @@ impl<S: Scripted> Stage<S> {
         DecisionContext { now: self.now, image: &self.image, config: &self.config }
     }
 
-    /// Loads the shard anew from its records.
+    /// Reloads the shard from its records.
     pub fn reload(&mut self) {
         self.shard = self.replayed();
         self.shard.begin(self.now);
@@ -99,12 +100,12 @@ impl<S: Scripted> Stage<S> {
         self.change_timers(self.shard.loaded(&self.context()));
     }
 
-    /// Enters the marker of a transaction.
+    /// Appends a transaction marker.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         self.enter(Entered::Marker { producer, committed });
     }
 
-    /// Does what the runtime does with a decision.
+    /// Applies a decision as the runtime does.
     pub fn apply(&mut self, decision: Decision<S>) {
         let transaction = decision.transaction.map(|open| open.producer.id);
         for record in decision.records {
@@ -124,7 +125,7 @@ impl<S: Scripted> Stage<S> {
         self.change_timers(decision.timers);
     }
 
-    /// Plays one line; returns what follows from it.
+    /// Runs one line, and returns its output.
     fn play(&mut self, line: &str) -> Vec<String> {
         let words = ScriptLine::of(line);
         match words.verb {
@@ -187,7 +188,7 @@ fn replay<S: Shard>(shard: &mut S, offset: Offset, entered: &Entered<S::Record>)
     }
 }
 
-/// Plays a script, and compares what follows from each line with what stands beneath it.
+/// Runs a script, and compares the output of each line with the expected output beneath it.
 pub fn check_script<S: Scripted>(name: &str) {
     let path = format!("{}/{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"), S::FOLDER);
     let script = std::fs::read_to_string(&path).expect("a script");
@@ -213,7 +214,8 @@ pub fn check_script<S: Scripted>(name: &str) {
     panic!("script {name}: {differs}\n\n{actual}");
 }
 
-/// One test for each script of a state machine, in a module of its own: scripts may be named like functions.
+/// Defines one test for each script of a state machine. The tests get their own module, because script names may
+/// collide with function names.
 macro_rules! scripts {
     ($shard:ident: $($name:ident)*) => {
         mod scripts {

@@ -1,4 +1,4 @@
-//! An example state machine and a journal in memory, for the tests of the runtime.
+//! An example state machine and an in-memory journal, for the tests of the runtime.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,12 +22,12 @@ use ottla_config::{Config, Sources};
 use ottla_image::ClusterImage;
 use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Timestamps, stamp};
 
-/// When every test begins.
+/// The wall-clock time at which every test starts.
 pub const START_MS: WallMillis = 1_700_000_000_000;
-/// The largest batch a [`MemoryJournal`] takes.
+/// The largest batch that a [`MemoryJournal`] accepts.
 pub const BATCH_BYTES_MAX: usize = 4096;
 
-/// A dictionary. A meaning of `until <ms>` is a lease: the word is forgotten at that time.
+/// A dictionary that maps words to meanings. A meaning of `until <ms>` is a lease: the word is deleted at that time.
 #[derive(Default)]
 pub struct Toy {
     words: BTreeMap<String, (Offset, String)>,
@@ -43,18 +43,19 @@ pub enum ToyRequest {
     /// Gives a word a meaning as part of a transaction.
     PutIn(OpenTransaction, String, String),
     Look(&'static str),
-    /// Answered when the word changes next.
+    /// Responds the next time that the word changes.
     Await(&'static str),
-    /// Everything, with its offsets.
+    /// Returns all entries, with their offsets.
     Print,
     Break,
 }
 
-/// What a toy answers, or why not.
+/// The toy state machine's response, or an error.
 pub type ToyResponse = Result<Option<String>, ErrorCode>;
 
 impl Toy {
-    /// All words as `word@offset=meaning`, then those of open transactions behind their producer.
+    /// Formats all words as `word@offset=meaning`, followed by those of open transactions, each prefixed with its
+    /// producer.
     pub fn print(&self) -> String {
         let words = self.words.iter().map(|(word, (at, meaning))| format!("{word}@{at}={meaning}"));
         let pending = self.pending.iter();
@@ -144,7 +145,7 @@ impl Shard for Toy {
         self.words.iter().filter_map(lease).collect()
     }
 
-    /// So that tests see what the runtime does.
+    /// Codes are not translated, so that tests see what the runtime returns.
     fn client_code(code: ErrorCode) -> ErrorCode {
         code
     }
@@ -176,7 +177,7 @@ impl TypedRequest<Toy> for ToyRequest {
     }
 }
 
-/// A journal in memory whose commit point the test moves.
+/// An in-memory journal whose commit point the test controls.
 pub struct MemoryJournal {
     batches: Mutex<Vec<Bytes>>,
     refusal: Mutex<Option<ErrorCode>>,
@@ -194,7 +195,7 @@ impl MemoryJournal {
         })
     }
 
-    /// A journal that commits what it takes.
+    /// A journal that immediately commits everything that is appended.
     pub fn committing() -> Arc<MemoryJournal> {
         let journal = MemoryJournal::new();
         journal.commit(Offset::MAX);
@@ -211,17 +212,17 @@ impl MemoryJournal {
         self.commit_point.send_modify(|point| *point = Err(code));
     }
 
-    /// Refuses appends from now on.
+    /// Rejects appends from now on.
     pub fn refuse(&self, code: ErrorCode) {
         *self.refusal.lock() = Some(code);
     }
 
-    /// Takes appends again.
+    /// Accepts appends again.
     pub fn accept(&self) {
         *self.refusal.lock() = None;
     }
 
-    /// Lets reads through, or has them wait.
+    /// Allows reads, or makes them wait.
     pub fn set_readable(&self, readable: bool) {
         self.readable.send_replace(readable);
     }
@@ -231,7 +232,7 @@ impl MemoryJournal {
         self.batches.lock().iter().map(|batch| BatchHeader::parse(batch).unwrap()).collect()
     }
 
-    /// Appends a batch that no shard decided; the offset after it.
+    /// Appends a batch directly, bypassing the shard, and returns the offset after it.
     pub fn write(&self, batch: Bytes) -> Offset {
         let mut batches = self.batches.lock();
         let batch = stamp(batch, end_of(&batches), 0, Timestamps::Keep);
@@ -272,7 +273,8 @@ impl Journal for MemoryJournal {
         end_of(&self.batches.lock())
     }
 
-    /// One batch at a time, so that a load takes several reads, and none that is not committed: it need not be on disk.
+    /// Returns one batch at a time, so that a load takes several reads. Never returns an uncommitted batch, which might
+    /// not be on disk yet.
     fn read(&self, from: Offset, _max_bytes: usize) -> BoxFuture<'static, Result<Bytes, ErrorCode>> {
         let batches = self.batches.lock().clone();
         let committed = *self.commit_point.borrow();
@@ -302,15 +304,15 @@ impl Net for ToyNet {
     }
 }
 
-/// A world whose wall clock starts at [`START_MS`] and moves with tokio's.
+/// A simulated environment whose wall clock starts at [`START_MS`] and advances with tokio's clock.
 pub fn env() -> Env {
     Env::simulated(1, START_MS, Arc::new(ToyNet))
 }
 
-/// How long an answer waits for its commit.
+/// How long a response waits for its records to be committed.
 pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A coordinator of an empty cluster.
+/// The options for a coordinator in an empty cluster.
 pub fn options(env: &Env, topic: &'static str) -> CoordinatorOptions {
     let image = Arc::new(ClusterImage::default());
     let config = Config::load(Sources::default()).expect("the defaults are valid").config;

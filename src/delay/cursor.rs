@@ -1,7 +1,9 @@
-//! Which records of a partition have been delivered. It is stored as a committed offset with metadata. Pure.
+//! The delivery cursor, which records which of a partition's records have been delivered. It is stored as a committed
+//! offset with metadata. Pure.
 //!
-//! Invariant: a record is delivered exactly if its offset is below `lowest`, or if it is below `end` and the record's
-//! [`DueKey`] is at most the `delivered` key of its span. So the cursor does not grow with the number of records.
+//! Invariant: a record is delivered if and only if its offset is below `lowest`, or it is below `end` and the record's
+//! [`DueKey`] is at most the `delivered` key of its span. The cursor therefore does not grow with the number of
+//! records.
 
 use std::fmt::Write;
 use std::ops::Range;
@@ -9,12 +11,12 @@ use std::ops::Range;
 use ottla_admin::delays::{DeliveryProgress, DeliverySpan};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
-/// The due time and the offset of a record: the order of delivery.
+/// The due time and offset of a record. Records are delivered in the order of this key.
 pub(crate) type DueKey = (WallMillis, Offset);
 
-/// Below the key of every record.
+/// A key that sorts before the key of every record.
 pub(crate) const NO_KEY: DueKey = (-1, -1);
-/// So many spans fit into the default `offset.metadata.max.bytes`.
+/// The maximum number of spans, chosen to fit into the default `offset.metadata.max.bytes`.
 pub(crate) const SPANS_MAX: usize = 48;
 const EVERY_KEY: DueKey = (WallMillis::MAX, Offset::MAX);
 const VERSION: &str = "1";
@@ -27,7 +29,7 @@ pub(crate) struct DelayCursor {
     pub end: Offset,
     /// The leader epoch of the last batch that was read, or -1. It reveals a truncation of the log.
     pub epoch: LeaderEpoch,
-    /// In the order of their offsets. Each reaches to the next one.
+    /// The spans, sorted by offset. Each span extends to the start of the next one.
     pub spans: Vec<CursorSpan>,
 }
 
@@ -78,7 +80,8 @@ impl DelayCursor {
         text
     }
 
-    /// The cursor for a client. The records from `scanned` on have not been read, and will get `delay_ms`.
+    /// Converts the cursor into the progress reported to clients. Records from `scanned` on have not been read yet, and
+    /// will be delayed by `delay_ms`.
     pub fn progress(&self, scanned: Offset, delay_ms: i64) -> DeliveryProgress {
         let unread = CursorSpan { from: scanned.max(self.end), delay_ms, delivered: NO_KEY };
         let spans = self.spans.iter().chain([&unread]).map(|&CursorSpan { from, delay_ms, delivered }| DeliverySpan {
@@ -89,7 +92,7 @@ impl DelayCursor {
         DeliveryProgress { lowest: self.lowest, end: self.end, spans: spans.collect() }
     }
 
-    /// Fits the cursor to a log that now starts at `start`, and that has other records from `diverges_at` on.
+    /// Adjusts the cursor to a log that now starts at `start` and holds different records from `diverges_at` on.
     pub fn within(mut self, start: Offset, diverges_at: Offset) -> DelayCursor {
         self.end = self.end.min(diverges_at).max(start);
         self.lowest = self.lowest.clamp(start, self.end);
@@ -101,12 +104,13 @@ impl DelayCursor {
         self.spans.iter().rfind(|span| span.from <= offset)
     }
 
-    /// Notes that every record below `end` whose key is at most `key` is delivered.
+    /// Marks every record below `end` whose key is at most `key` as delivered.
     pub fn deliver_up_to(&mut self, key: DueKey) {
         self.spans.iter_mut().for_each(|span| span.delivered = span.delivered.max(key));
     }
 
-    /// Notes that no record in this range below `end` is waiting, unless that takes too many spans.
+    /// Records that no record is waiting in this range, which lies below `end`. Does nothing if that needs too many
+    /// spans.
     pub fn close(&mut self, range: Range<Offset>) {
         let Some(&next) = self.span_of(range.end) else { return };
         let place = |offset| self.spans.partition_point(|span| span.from < offset);
@@ -125,7 +129,8 @@ impl DelayCursor {
         }
     }
 
-    /// Drops and merges the spans that are not needed. `has_waiting` says whether a range of offsets may still wait.
+    /// Drops and merges unnecessary spans. `has_waiting` returns whether an offset range may still have waiting
+    /// records.
     pub fn tidy(&mut self, has_waiting: impl Fn(Offset, Offset) -> bool) {
         for at in 1..self.spans.len() {
             let from = self.spans[at - 1].from;

@@ -1,7 +1,7 @@
-//! The task that delivers the records of one partition.
+//! The task that delivers the delayed records of one partition.
 //!
-//! Invariants: the schedule changes only when the cursor of a step is known to be committed. After any failure the task
-//! takes a new producer epoch, which ends the open transaction, and then reads the cursor to learn the outcome.
+//! Invariants: the schedule changes only once the cursor of a step is known to be committed. After any failure the task
+//! obtains a new producer epoch, which ends the open transaction, and then reads the cursor to learn the outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +25,17 @@ use ottla_client::{
 use ottla_partitions::{Partition, release_delivered};
 use ottla_records::{BatchBuilder, BatchHeader, Codec, Record};
 
-/// How often the task looks at the clock and the log start.
+/// How often the task checks the clock and the log start offset.
 const TICK: Duration = Duration::from_secs(1);
-/// A cursor without records is committed after so many step pauses.
+/// A cursor change that delivers no records is committed after this many step pauses.
 const CURSOR_PAUSES: u32 = 100;
 const STEP_BYTES_MAX: usize = 8 << 20;
-/// How long chunks are read again before due records are delivered.
+/// The maximum time spent re-reading chunks before due records are delivered.
 const REFILL_TIME_MAX: Duration = Duration::from_millis(20);
 const FETCH_WAIT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// A shorter failure, such as a leader change, is not reported.
+/// A failure that lasts less than this, such as a leader change, is not reported.
 const FAILURE_UNREPORTED: Duration = Duration::from_secs(3);
 const LOADING_UNREPORTED: Duration = Duration::from_secs(60);
 const TOO_MANY_SPANS: &str = "new records are not read, because too many earlier values of ottla.delay.ms still have \
@@ -44,16 +44,16 @@ const TOO_MANY_SPANS: &str = "new records are not read, because too many earlier
 /// The data batches of a fetch, and the next offset.
 type FetchedData = (Vec<(BatchHeader, Bytes)>, Offset);
 
-/// What may change while a delivery runs. The delivery stops when the sender is dropped.
+/// The settings that may change while a delivery runs. The delivery stops when their sender is dropped.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct DelayRoute {
     pub target: String,
     pub delay_ms: i64,
     pub batch_bytes_max: usize,
     pub budget_bytes: usize,
-    /// The least time between two transactions. It bounds the writes to the coordinators, and adds to the lateness.
+    /// The minimum time between two transactions. It limits writes to the coordinators, but makes deliveries later.
     pub step_pause: Duration,
-    /// Why nothing may be written to the target.
+    /// The reason why nothing may be written to the target topic, if any.
     pub obstacle: Option<String>,
     /// A problem that does not stop the delivery.
     pub warning: Option<String>,
@@ -73,11 +73,11 @@ pub(crate) struct Delivery {
     pub route: watch::Receiver<DelayRoute>,
     pub status: Arc<Mutex<DelayedPartition>>,
     pub transaction_timeout: Duration,
-    /// Since when attempts fail, and the last reason.
+    /// When attempts began to fail, and the most recent error.
     pub failure: Option<(Instant, String)>,
 }
 
-/// What a delivery knows after it has read the cursor.
+/// The state of a delivery after it has read the cursor.
 struct Session {
     /// `None` after a failure.
     producer: Option<TransactionalProducer>,
@@ -86,7 +86,8 @@ struct Session {
     stored_at: Option<Instant>,
     /// A step whose transaction may or may not have been committed.
     in_doubt: Option<DeliveryStep>,
-    /// It drops to 1 when the target rejects a record, so that the records before that one are delivered.
+    /// The record limit of a step. It drops to 1 when the target rejects a record, so that the records before that one
+    /// are delivered.
     records_max: usize,
 }
 
@@ -159,7 +160,7 @@ impl Delivery {
         Ok(())
     }
 
-    /// Fences earlier producers of this partition, and reads the cursor that they have left.
+    /// Fences earlier producers of this partition, and reads the cursor that they committed.
     async fn take_over(&self) -> Result<(TransactionalProducer, DelayCursor), String> {
         let source = self.source();
         let group = delay_group(self.partition.topic());
@@ -182,7 +183,8 @@ impl Delivery {
         Ok((producer, cursor.ok_or_else(|| foreign("has an offset that was not committed by delayed delivery"))?))
     }
 
-    /// After an unclean election or a restore, offsets that the cursor covers may hold other records.
+    /// Adjusts the cursor to the current log. After an unclean election or a restore, offsets that the cursor covers
+    /// may hold different records.
     async fn fit_to_log(&self, cursor: DelayCursor) -> Result<DelayCursor, String> {
         let offsets = self.partition.offsets().map_err(|code| format!("cannot read the partition: {code}"))?;
         let diverges_at = match cursor.epoch {
@@ -192,7 +194,7 @@ impl Delivery {
         Ok(cursor.within(offsets.log_start, diverges_at.unwrap_or(offsets.log_end)))
     }
 
-    /// Learns the outcome of a failed transaction. Returns false if the schedule is of no use any more.
+    /// Determines the outcome of a failed transaction. Returns false if the schedule is no longer usable.
     async fn recover(&mut self, session: &mut Session, schedule: &mut Schedule) -> bool {
         while !self.is_stopped() {
             let (producer, cursor) = match self.take_over().await {
@@ -216,7 +218,7 @@ impl Delivery {
         false
     }
 
-    /// Reads chunks again for a while. The flag is true if more of them may be needed.
+    /// Re-reads chunks for a limited time. The returned flag is true if more chunks may need re-reading.
     async fn refill(&self, mut schedule: Schedule) -> Result<(Schedule, bool), String> {
         let deadline = self.env().now() + REFILL_TIME_MAX;
         while let Some(refill) = schedule.begin_refill() {
@@ -250,7 +252,7 @@ impl Delivery {
         })
     }
 
-    /// Commits the records that are due, or a cursor that has changed without any.
+    /// Commits the records that are due, or only the cursor if it has changed and no record is due.
     async fn step(&mut self, session: &mut Session, schedule: &mut Schedule, route: &DelayRoute) {
         let now = self.env().now();
         let now_ms = self.env().wall_ms();
@@ -311,7 +313,7 @@ impl Delivery {
         schedule.commit(step);
     }
 
-    /// How long nothing but a new record can make a step necessary.
+    /// How long the task can wait before the next step, unless a new record arrives.
     fn pause(&self, session: &Session, schedule: &Schedule, route: &DelayRoute) -> Duration {
         let Some(due_ms) = schedule.next_due_ms().filter(|_| route.is_open() && !schedule.is_loading()) else {
             return TICK;
@@ -362,13 +364,14 @@ impl Delivery {
     }
 }
 
-/// The copies get the time of their delivery. With their old timestamps, the target's retention could delete them.
+/// Builds the batches for the target topic. The copies are timestamped with their delivery time, because with their
+/// original timestamps the target's retention could delete them.
 fn batches_of(records: &[Record], now_ms: WallMillis, codec: Codec, bytes_max: usize) -> Vec<Bytes> {
     let mut batches = Vec::new();
     let mut rest = records;
     while !rest.is_empty() {
         let mut builder = BatchBuilder::new(now_ms).transactional();
-        // A record takes more in memory than in a batch.
+        // A record takes more space in memory than in a batch.
         while let Some((record, after)) = rest.split_first()
             && (builder.is_empty() || builder.size_bytes() + record.held_bytes() <= bytes_max)
         {

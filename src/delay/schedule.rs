@@ -20,15 +20,15 @@ use ottla_records::{BatchHeader, Codec, Record, RecordChoice, visit_records};
 
 const CHUNK_BYTES_MIN: usize = if cfg!(test) { 600 } else { 128 << 10 };
 const CHUNK_BYTES_MAX: usize = 1 << 30;
-/// Beyond a number in this range, which follows the memory budget, neighbouring chunks are merged.
+/// The bounds of the chunk limit, which scales with the memory budget. Above the limit, adjacent chunks are merged.
 const CHUNKS_MAX: RangeInclusive<usize> = if cfg!(test) { 8..=8 } else { 256..=8192 };
-/// The cursor records a run of so many offsets without a waiting record, so that a new leader need not read it.
+/// The cursor records any run of at least this many offsets without a waiting record, so that a new leader can skip it.
 const GAP_OFFSETS_MIN: Offset = if cfg!(test) { 3 } else { 10_000 };
-/// What the collections take for each record, besides the record itself.
+/// The memory overhead of the collections for each record, excluding the record itself.
 const ENTRY_BYTES: usize = 128;
 
 pub(crate) struct Schedule {
-    /// The committed cursor, and the spans that were begun since.
+    /// The committed cursor, plus the spans started since that commit.
     cursor: DelayCursor,
     /// The next offset to read.
     scanned: Offset,
@@ -37,13 +37,13 @@ pub(crate) struct Schedule {
     late_bytes: usize,
     near: BTreeMap<DueKey, Record>,
     near_bytes: usize,
-    /// By their first offset. Each has a waiting record.
+    /// The chunks, keyed by first offset. Each contains at least one waiting record.
     chunks: BTreeMap<Offset, LogChunk>,
     chunk_bytes: usize,
     /// The `far_min` of every chunk that has one.
     far_mins: BTreeSet<DueKey>,
     far_count: usize,
-    /// The limit of `near_bytes`, and twice that of `late_bytes`. One record may exceed either.
+    /// The limit for `near_bytes`; the limit for `late_bytes` is half of it. A single record may exceed either limit.
     pub budget_bytes: usize,
     /// The codec of the last batch that was read.
     pub codec: Codec,
@@ -132,7 +132,8 @@ impl Schedule {
         self.cursor.spans.len() >= SPANS_MAX
     }
 
-    /// Adds the batches of a fetch from `scanned`, which ends at `next`, as far as [`Schedule::can_scan`] allows.
+    /// Adds the batches of a fetch that starts at `scanned` and ends at `next`, as far as [`Schedule::can_scan`]
+    /// allows.
     pub fn scan(
         &mut self,
         (batches, next): (&[(BatchHeader, Bytes)], Offset),
@@ -234,7 +235,8 @@ impl Schedule {
         }
     }
 
-    /// If there are too many chunks, merges those neighbours that are closest. A refill reads what lies between them.
+    /// Merges the closest adjacent chunks if there are too many chunks. A refill then also reads the offsets between
+    /// them.
     fn merge_chunks(&mut self) {
         if self.chunks.len() < (self.budget_bytes / (4 * ENTRY_BYTES)).clamp(*CHUNKS_MAX.start(), *CHUNKS_MAX.end()) {
             return;
@@ -275,7 +277,8 @@ impl Schedule {
         self.chunk_of(key).near_count -= 1;
     }
 
-    /// The chunk to read again, if less than half of the budget holds records that can be delivered without it.
+    /// Returns the next chunk to re-read, if the records that can be delivered without it fill less than half of the
+    /// budget.
     pub fn begin_refill(&mut self) -> Option<Refill> {
         let from = *self.far_mins.first().filter(|_| !self.is_loading())?;
         let mut ready_bytes = 0;
@@ -320,7 +323,8 @@ impl Schedule {
         }
     }
 
-    /// What to deliver now: at most `records_max` records, and about `bytes_max`. The schedule must not be loading.
+    /// Chooses what to deliver now: at most `records_max` records, and about `bytes_max` bytes. The schedule must not
+    /// be loading.
     pub fn step(&self, now_ms: WallMillis, records_max: usize, bytes_max: usize) -> DeliveryStep {
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -345,7 +349,7 @@ impl Schedule {
         DeliveryStep { records, cursor, late_count }
     }
 
-    /// Takes the records of a committed step out.
+    /// Removes the records of a committed step from the schedule.
     pub fn commit(&mut self, step: DeliveryStep) {
         self.late_bytes -= self.late.drain(..step.late_count).map(|(_, record)| bytes_of(&record)).sum::<usize>();
         for key in Vec::from_iter(self.near.keys().take(step.records.len() - step.late_count).copied()) {
@@ -356,7 +360,7 @@ impl Schedule {
     }
 }
 
-/// Returns true if `each` broke off.
+/// Calls `each` for the batch's records in `offsets`. Returns true if `each` stopped the iteration early.
 fn visit(
     header: &BatchHeader,
     batch: &[u8],

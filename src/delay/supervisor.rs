@@ -26,23 +26,23 @@ use ottla_partitions::{Partition, Partitions};
 const BUDGET_BYTES_MAX: usize = 256 << 20;
 const MEMORY_SHARE: usize = 16;
 const PARTITION_BUDGET_BYTES_MIN: usize = 64 << 10;
-/// A broker makes at most about 200 transactions a second, unless it leads more partitions than that.
+/// Limits a broker to about 200 transactions per second, unless it leads more partitions than that.
 const STEP_PAUSE_PER_PARTITION: Duration = Duration::from_millis(5);
 const STEP_PAUSE_MAX: Duration = Duration::from_secs(1);
 const BATCH_BYTES_MAX: usize = 1 << 20;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What delayed delivery needs of a broker.
+/// The broker components that delayed delivery depends on.
 pub struct DelayParts {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
     pub partitions: Partitions,
-    /// Makes a client that may do everything; `None` once the broker has stopped.
+    /// Creates a client with full permissions. Returns `None` once the broker has stopped.
     pub client: Box<dyn Fn() -> Option<KafkaClient> + Send + Sync>,
 }
 
-/// The deliveries of a broker.
+/// The delayed deliveries running on one broker.
 pub struct Delays {
     parts: DelayParts,
     running: Mutex<BTreeMap<TopicIdPartition, RunningDelivery>>,
@@ -122,7 +122,7 @@ impl Delays {
         let of_target = config.topic(&image.settings.of(ResourceKind::Topic, &delay.target));
         let limit_bytes = usize::try_from(of_target.max_message_bytes).unwrap_or(0);
         let route = DelayRoute {
-            // The target's own codec may enlarge a batch.
+            // Recompression with the target's codec may enlarge a batch.
             batch_bytes_max: (limit_bytes / 2).min(BATCH_BYTES_MAX),
             budget_bytes: 0,
             step_pause: Duration::ZERO,
@@ -142,7 +142,7 @@ impl Delays {
         self.parts.partitions.of_topic(topic.id).into_iter().filter_map(led).collect()
     }
 
-    /// Starts, updates and stops deliveries, so that exactly these run.
+    /// Starts, updates and stops deliveries so that exactly those in `wanted` are running.
     fn keep(&self, wanted: Vec<LedPartition>) {
         let total_bytes = (self.parts.env.memory().shares().limit_bytes / MEMORY_SHARE).min(BUDGET_BYTES_MAX);
         let budget_bytes = (total_bytes / wanted.len().max(1)).max(PARTITION_BUDGET_BYTES_MIN);

@@ -1,7 +1,7 @@
-//! The nodes of a throw-away cluster, and the faults that concern a whole node or a leader.
+//! The nodes of a development cluster, and the faults that affect a whole node or a partition leader.
 //!
-//! Invariants: one fault is carried out at a time. It returns when every running node shows its effect, as far as the
-//! cluster has a majority to agree on it, so that a test needs no wait of its own.
+//! Invariants: faults are injected one at a time. Each call returns once every running node reflects the fault,
+//! provided that the cluster has a majority to agree on it, so that tests do not need to wait themselves.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use ottla_config::{Config, Loaded};
 use ottla_metadata::{ClusterImage, Election, MutationQuota, NewTopic, PartitionRegistration, Reassignment};
 use ottla_server::Start;
 
-/// How long an effect may take to show.
+/// How long to wait for a change to become visible.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between two looks is a tenth of the time waited so far, and at least this.
+/// The minimum polling interval. Otherwise the interval is a tenth of the time waited so far.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 pub(crate) struct DevCluster {
@@ -51,7 +51,7 @@ struct DevNode {
     links: NodeLinks,
 }
 
-/// What the port of faults shows of a node.
+/// A node's state, as reported by the fault injection API.
 #[derive(Serialize)]
 pub(crate) struct DevNodeState {
     id: i32,
@@ -60,10 +60,10 @@ pub(crate) struct DevNodeState {
     disk_full: bool,
 }
 
-/// Why a fault has no effect; a sentence for the user.
+/// Why a fault was not injected, as a message for the user.
 #[derive(Debug)]
 pub(crate) enum FaultRejection {
-    /// It is wrong, or impossible as the cluster is.
+    /// The fault is invalid, or impossible in the cluster's current state.
     Invalid(String),
     Failed(String),
 }
@@ -77,7 +77,7 @@ impl From<FaultRejection> for String {
 }
 
 impl DevCluster {
-    /// No node runs yet.
+    /// Creates the cluster without starting any node.
     pub(crate) fn new(env: &Env, plan: &DevPlan) -> DevCluster {
         let faults = Arc::default();
         let failure = watch::Sender::default();
@@ -101,7 +101,7 @@ impl DevCluster {
         &self.faults
     }
 
-    /// The id of a node of this cluster.
+    /// Checks that `id` identifies a node of this cluster.
     pub(crate) fn node(&self, id: i32) -> Result<BrokerId, FaultRejection> {
         match usize::try_from(id) {
             Ok(number) if (1..=self.size).contains(&number) => Ok(BrokerId(id)),
@@ -112,12 +112,12 @@ impl DevCluster {
         }
     }
 
-    /// Waits for the fault before.
+    /// Locks the nodes, waiting for the previous fault injection to finish.
     pub(crate) async fn nodes(&self) -> MutexGuard<'_, DevNodes> {
         self.nodes.lock().await
     }
 
-    /// Starts all nodes, and creates those of the topics that do not exist.
+    /// Starts all nodes, and creates any of the topics that do not exist yet.
     pub(crate) async fn found(&self, topics: &[TopicSpec]) -> Result<(), String> {
         let mut nodes = self.nodes().await;
         nodes.start(None).await?;
@@ -149,12 +149,13 @@ impl DevCluster {
         {
             created.map_err(|refused| format!("cannot create topic {}: {refused}", spec.name))?;
         }
-        // Else the first consumer waits for it. If the user's settings do not allow it, the log says so.
+        // Otherwise the first consumer has to wait for this topic. If the user's settings prevent its creation, that is
+        // logged.
         let _ = controller.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await;
         Ok(nodes.catch_up_with(&controller).await?)
     }
 
-    /// Until the faults are cleared, clients that would create or write a topic are told to retry.
+    /// Returns retriable errors to clients that try to create or write to a topic, until the faults are cleared.
     pub(crate) fn hold_off_clients(&self) {
         use ErrorCode::{LeaderNotAvailable, NotController, NotLeaderOrFollower};
         let produce = 0;
@@ -168,20 +169,20 @@ impl DevCluster {
         }
     }
 
-    /// A client inside this process, which meets no faults.
+    /// An in-process client, which is not affected by injected faults.
     pub(crate) async fn client(&self) -> Result<KafkaClient, String> {
         let controller = self.nodes().await.controller().await?;
         let address = (Ipv4Addr::LOCALHOST, 0).into();
         Ok(in_process_client(&controller, Principal::anonymous(), address, "ottla-dev"))
     }
 
-    /// Waits until a node that was ready ends by itself; returns the reason.
+    /// Waits until a node that was ready stops unexpectedly, and returns the reason.
     pub(crate) async fn failed(&self) -> String {
         let mut failure = self.failure.subscribe();
         failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or_default()
     }
 
-    /// Ends all nodes at once.
+    /// Stops all nodes abruptly.
     pub(crate) async fn end(&self) {
         let nodes = self.nodes().await;
         nodes.runs().for_each(|run| run.end(NodeEnding::Abrupt));
@@ -202,7 +203,8 @@ impl DevNodes {
         self.nodes.iter().map(state).collect()
     }
 
-    /// Starts this node or all, unless they run. Returns when they are in sync, or at once if no majority runs.
+    /// Starts the given node, or all nodes, unless already running. Returns when they are in sync, or immediately if no
+    /// majority is running.
     pub(crate) async fn start(&mut self, only: Option<BrokerId>) -> Result<(), FaultRejection> {
         for node in self.nodes.iter_mut().filter(|node| node.is_meant(only) && !node.is_running()) {
             let loaded = Loaded { config: node.config.clone(), warnings: Vec::new() };
@@ -219,7 +221,7 @@ impl DevNodes {
             self.nodes.iter_mut().filter(|node| !node.is_running()).for_each(|node| node.run = None);
             return Err(FaultRejection::Failed(format!("node {id}: {why}")));
         }
-        // A node with a full disk copies no records.
+        // A node with a full disk does not replicate records.
         let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full());
         let healthy: Vec<BrokerId> = healthy.map(|node| node.id).collect();
         self.until_shown("the nodes are in sync", |image| {
@@ -228,7 +230,8 @@ impl DevNodes {
         .await
     }
 
-    /// Stops a node, if it runs. Returns when its partitions have other leaders, or at once if no majority is left.
+    /// Stops a node if it is running. Returns when its partitions have new leaders, or immediately if no majority
+    /// remains.
     pub(crate) async fn stop(&mut self, id: BrokerId, ending: NodeEnding) -> Result<(), FaultRejection> {
         for node in self.nodes.iter_mut().filter(|node| node.id == id) {
             if let Some(run) = &node.run {
@@ -250,7 +253,7 @@ impl DevNodes {
         }
     }
 
-    /// Makes `to`, or the next replica in sync, the preferred leader of a partition, and elects it.
+    /// Makes `to`, or the next in-sync replica, the preferred leader of a partition, and elects it.
     pub(crate) async fn move_leader(
         &self,
         topic: &str,
@@ -303,13 +306,13 @@ impl DevNodes {
         self.until("a controller is elected", active).await
     }
 
-    /// Waits until every running node acts on what `controller` has decided so far.
+    /// Waits until every running node has applied the current metadata of `controller`.
     async fn catch_up_with(&self, controller: &Services) -> Result<(), FaultRejection> {
         let decided = controller.metadata.image().index.next_offset;
         self.until_shown("all nodes have the latest metadata", |image| image.index.next_offset >= decided).await
     }
 
-    /// Waits until the metadata of every running node `shows` something, and its partitions have their roles.
+    /// Waits until the metadata of every running node satisfies `shows`, and its partitions have taken their roles.
     async fn until_shown(&self, what: &str, shows: impl Fn(&ClusterImage) -> bool) -> Result<(), FaultRejection> {
         let has_shown = |services: Arc<Services>| {
             let image = services.metadata.image();
@@ -356,7 +359,7 @@ fn are_in_sync(image: &ClusterImage, nodes: &[BrokerId]) -> bool {
         && led.all(|led| led.replicas.iter().all(|id| led.isr.contains(id) || !nodes.contains(id)))
 }
 
-/// `wanted` if it can lead, or else the replica in sync with the next id after the leader's.
+/// Returns `wanted` if it can lead. Without `wanted`, returns the in-sync replica with the next id after the leader's.
 fn next_leader(partition: &PartitionRegistration, wanted: Option<BrokerId>) -> Result<BrokerId, String> {
     let mut in_sync = partition.isr.clone();
     in_sync.sort_by_key(|id| (Some(*id) <= partition.leader, *id));

@@ -1,7 +1,7 @@
-//! The temporary directory of a throw-away cluster, and the sweep of those whose process was killed.
+//! The temporary directory of a development cluster, and the cleanup of directories left by killed processes.
 //!
-//! Invariants: a process holds the lock of its directory from before the directory has its mark. The sweep removes only
-//! marked directories of this user whose lock is free, and follows no link.
+//! Invariants: a process locks its directory before it creates the marker file, and keeps the lock. The cleanup removes
+//! only directories that have the marker, belong to this user and are not locked. It never follows symlinks.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -13,20 +13,20 @@ use ottla_base::env::Env;
 const PREFIX: &str = "ottla-dev-";
 const MARK: &str = "throw-away";
 
-/// Removed when it is dropped, at the latest.
+/// A temporary directory that is removed on drop at the latest.
 pub(crate) struct ThrowawayDir {
     path: PathBuf,
     _lock: File,
 }
 
 impl ThrowawayDir {
-    /// Creates one in `parent`, for this user only.
+    /// Creates a directory in `parent` that only this user can access.
     pub(crate) fn create(env: &Env, parent: &Path) -> Result<ThrowawayDir, String> {
         let create = || {
             let path = std::path::absolute(parent)?.join(format!("{PREFIX}{:016x}", env.random_u64()));
             DirBuilder::new().mode(0o700).create(&path)?;
             let lock = File::open(&path)?;
-            // Where directories cannot be locked, as on NFS, the sweep must leave this one alone.
+            // Where directories cannot be locked, as on NFS, omit the marker so that the cleanup skips this directory.
             if lock.try_lock().is_ok() {
                 File::create(path.join(MARK))?;
             }
@@ -51,7 +51,7 @@ impl ThrowawayDir {
 
 impl Drop for ThrowawayDir {
     fn drop(&mut self) {
-        // Another failure is being reported, or this one was.
+        // Either another failure is being reported, or this one has already been reported.
         let _ = self.remove();
     }
 }

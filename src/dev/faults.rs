@@ -1,6 +1,6 @@
-//! The JSON of the port of faults: the bodies of faults, and how a fault is shown.
+//! The JSON format of the fault injection API: request bodies, and the representation of a fault in responses.
 //!
-//! Invariant: a field that is unknown, or that means nothing for its fault, is refused.
+//! Invariant: a field that is unknown, or that does not apply to its fault, is rejected.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use ottla_api::table::APIS;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, check_topic_name};
 
-/// A login is over before a request meets a fault.
+/// Authentication completes before faults are applied to requests.
 const LOGIN_APIS: [&str; 2] = ["SaslHandshake", "SaslAuthenticate"];
 
 /// The body of `error`, `delay` and `drop`.
@@ -21,10 +21,10 @@ const LOGIN_APIS: [&str; 2] = ["SaslHandshake", "SaslAuthenticate"];
 #[serde(deny_unknown_fields)]
 pub(crate) struct RequestFaultSpec {
     api: String,
-    /// A name or a number.
+    /// An error name or a numeric error code.
     error: Option<serde_json::Value>,
     ms: Option<u32>,
-    /// `None`: until the faults are cleared.
+    /// The number of requests to affect; `None` means all until the faults are cleared.
     #[serde(default = "once")]
     count: Option<u32>,
     topic: Option<String>,
@@ -47,7 +47,7 @@ pub(crate) struct StopFaultSpec {
     pub abrupt: Option<bool>,
 }
 
-/// For one node, or for all.
+/// The body of a fault that targets one node or all nodes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeFaultSpec {
@@ -68,14 +68,14 @@ pub(crate) struct ShownFault {
     hits: u64,
 }
 
-/// An empty body is an object without fields.
+/// Parses a request body. An empty body is treated as an empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, FaultRejection> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     serde_json::from_slice(body).map_err(|wrong| FaultRejection::Invalid(format!("invalid request body: {wrong}")))
 }
 
 impl RequestFaultSpec {
-    /// `kind` is the last part of its route.
+    /// Validates the spec and builds the fault. `kind` is the last path segment of the route.
     pub(crate) fn fault(self, kind: &str, cluster: &DevCluster) -> Result<RequestFault, FaultRejection> {
         let node = self.node.map(|id| cluster.node(id)).transpose()?;
         let checked = || match self.count {
@@ -139,7 +139,8 @@ fn error_code(given: &str) -> Result<ErrorCode, String> {
     found.map_err(|nearest| format!("error: {given:?} is not a Kafka protocol error; the closest match is {nearest}"))
 }
 
-/// The number of a row, by that number or by its name in any case, with or without `_` and `-`; else the nearest name.
+/// Returns the number of the row that matches by number or by name, ignoring case, `_` and `-`. The error is the
+/// closest name.
 fn look_up(given: &str, rows: impl Iterator<Item = (&'static str, i16)> + Clone) -> Result<i16, &'static str> {
     let plain = |name: &str| name.trim().replace(['_', '-'], "").to_ascii_lowercase();
     let by_number = given.trim().parse().ok();

@@ -34,7 +34,7 @@ impl KeptDir {
         let failed = |why: &dyn std::fmt::Display| format!("--data-dir {}: {why}", path.display());
         let opened = fs::create_dir_all(path).and_then(|()| Ok((std::path::absolute(path)?, File::open(path)?)));
         let (absolute, lock) = opened.map_err(|why| failed(&why))?;
-        // Where directories cannot be locked, as on NFS, the nodes still lock their own.
+        // Where directories cannot be locked, as on NFS, the nodes still lock their own data directories.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(failed(&"another `ottla dev` is using this directory"));
         }
@@ -68,7 +68,7 @@ impl KeptDir {
     }
 }
 
-/// Hidden files such as `.gitignore`, and the `lost+found` of a volume, do not count.
+/// True if the directory is empty, ignoring hidden files such as `.gitignore` and a volume's `lost+found`.
 fn is_unused(path: &Path) -> io::Result<bool> {
     let names = fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     Ok(names.iter().all(|name| name.as_encoded_bytes().starts_with(b".") || name == "lost+found"))

@@ -39,7 +39,7 @@ use ottla_base::env::Env;
 use ottla_client::KafkaClient;
 use plan::{DevPlan, HOST};
 
-/// Where a throw-away cluster is reached. The services are those of node 1.
+/// The addresses of a development cluster. The HTTP services are those of node 1.
 #[derive(Clone, Debug, Serialize)]
 pub struct DevAddresses {
     pub bootstrap_servers: String,
@@ -51,7 +51,7 @@ pub struct DevAddresses {
     pub data_dir: PathBuf,
     pub pid: u32,
     pub nodes: Vec<NodeAddress>,
-    /// Only with `--advertise`.
+    /// Only present with `--advertise`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertised: Option<AdvertisedAddresses>,
 }
@@ -71,10 +71,10 @@ pub struct NodeAddress {
     pub address: String,
 }
 
-/// Why a throw-away cluster has not run until it was told to end; a sentence for the user.
+/// Why a development cluster failed before it was asked to stop, as a message for the user.
 #[derive(Debug)]
 pub enum DevFailure {
-    /// An argument or a setting is wrong.
+    /// An argument or a setting is invalid.
     Usage(String),
     Failed(String),
 }
@@ -83,12 +83,12 @@ pub enum DevFailure {
 pub trait PrepareStep: AsyncFnOnce(KafkaClient, &DevAddresses) -> Result<(), String> {}
 impl<F: AsyncFnOnce(KafkaClient, &DevAddresses) -> Result<(), String>> PrepareStep for F {}
 
-/// Runs when clients are served.
+/// Runs once the cluster is serving clients.
 pub trait ReadyStep: FnOnce(&DevAddresses) -> Result<(), String> {}
 impl<F: FnOnce(&DevAddresses) -> Result<(), String>> ReadyStep for F {}
 
-/// Runs a cluster until `end` is ready, and removes its data unless that is kept. An error of either step ends the
-/// cluster, too.
+/// Runs a cluster until `end` completes, then removes its data unless it is in a persistent directory. An error in
+/// either step also stops the cluster.
 pub async fn run(
     env: &Env,
     options: DevOptions,
@@ -121,7 +121,7 @@ async fn run_planned(
         why = cluster.failed() => Err(why),
         Err(why) = start(env, plan, &cluster, steps) => Err(why + advice),
     };
-    // A fault that is being injected holds the nodes.
+    // A fault injection in progress holds the lock on the nodes.
     env.abort_all();
     cluster.end().await;
     outcome

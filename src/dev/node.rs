@@ -1,7 +1,9 @@
-//! One run of a node, from its start to its end.
+//! One run of a node, from startup to shutdown.
 //!
-//! A run has a runtime of its own, as if it were a process: when that ends, so do all its tasks and sockets.
-//! Invariant: the phase is [`RunPhase::Ended`] only after the node has let go of its directory.
+//! Each run has its own runtime, as if it were a process: shutting the runtime down ends all its tasks and closes its
+//! sockets.
+//!
+//! Invariant: the phase is [`RunPhase::Ended`] only after the node has released its directory.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,13 +16,13 @@ use ottla_api::faults::RequestFaults;
 use ottla_base::env::Env;
 use ottla_server::{Server, Start, start_durable};
 
-/// How long the end of a run waits for work on the disks.
+/// How long shutdown waits for pending disk work.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tests run many clusters at once, and none of them needs all cores of a large machine.
 const WORKERS_MAX: usize = 4;
 
-/// How a node is told to end.
+/// How to stop a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NodeEnding {
     Controlled,
@@ -31,7 +33,7 @@ pub(crate) enum NodeEnding {
 enum RunPhase {
     Starting,
     Ready(Weak<Services>),
-    /// With the reason, unless it was told to end.
+    /// Holds the reason, unless the node was asked to stop.
     Ended(Option<String>),
 }
 
@@ -41,18 +43,18 @@ pub(crate) struct NodeRun {
     ending: watch::Sender<Option<NodeEnding>>,
 }
 
-/// What outlives the runs of a node.
+/// State that survives restarts of a node.
 #[derive(Clone)]
 pub(crate) struct NodeLinks {
     /// The data outlives the process, so the metadata is synced.
     pub is_kept: bool,
     pub faults: Arc<RequestFaults>,
     pub disk: Arc<Mutex<PretendedDisk>>,
-    /// Why a node of the cluster that was ready has ended by itself.
+    /// Set to the reason when any node of the cluster stops unexpectedly after it was ready.
     pub failure: watch::Sender<Option<String>>,
 }
 
-/// Whether the disk of a node counts as full, and the run that is told so.
+/// The simulated disk-full state of a node, and the run that it applies to.
 #[derive(Default)]
 pub(crate) struct PretendedDisk {
     is_full: bool,
@@ -76,7 +78,7 @@ impl PretendedDisk {
 }
 
 impl NodeRun {
-    /// Begins the start of a node.
+    /// Starts a node without waiting for it to become ready.
     pub(crate) fn begin(env: &Env, start: Start, links: NodeLinks) -> Result<NodeRun, String> {
         let (show, phase) = watch::channel(RunPhase::Starting);
         let (ending, told) = watch::channel(None);
@@ -88,7 +90,7 @@ impl NodeRun {
         Ok(NodeRun { phase, ending })
     }
 
-    /// `None` unless the node is ready. It cannot be started again while they are held.
+    /// The node's services; `None` unless it is ready. The node cannot be restarted while they are held.
     pub(crate) fn services(&self) -> Option<Arc<Services>> {
         match &*self.phase.borrow() {
             RunPhase::Ready(services) => services.upgrade(),
@@ -96,7 +98,7 @@ impl NodeRun {
         }
     }
 
-    /// Why the node has ended by itself.
+    /// Why the node stopped unexpectedly, if it did.
     pub(crate) fn failure(&self) -> Option<String> {
         match &*self.phase.borrow() {
             RunPhase::Ended(why) => why.clone(),
@@ -104,18 +106,18 @@ impl NodeRun {
         }
     }
 
-    /// True from the beginning of the start until the end.
+    /// True from the beginning of startup until the run has ended.
     pub(crate) fn is_alive(&self) -> bool {
         !matches!(*self.phase.borrow(), RunPhase::Ended(_))
     }
 
-    /// Tells the node to end.
+    /// Signals the node to stop.
     pub(crate) fn end(&self, ending: NodeEnding) {
         self.ending.send_replace(Some(ending));
     }
 
     pub(crate) async fn ended(&self) {
-        // An error means that the thread is gone.
+        // An error means that the thread has exited.
         let _ = self.phase.clone().wait_for(|phase| matches!(phase, RunPhase::Ended(_))).await;
     }
 }

@@ -1,6 +1,7 @@
-//! Notices the end of another process, usually the test that has started this one.
+//! Detects the exit of another process, usually the test that started this one.
 //!
-//! It polls. Linux's signal at a parent's death comes when the parent's thread ends, as those of test runners do.
+//! It polls, because Linux sends the parent-death signal when the parent's *thread* exits, and the threads of test
+//! runners do exit.
 
 use std::time::Duration;
 
@@ -11,22 +12,22 @@ use ottla_base::env::Env;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A process whose end is awaited.
+/// A process that is watched until it exits.
 pub struct WatchedProcess {
-    /// `None` for a parent outside this PID namespace, whose end cannot be seen.
+    /// `None` for a parent outside this PID namespace, whose exit cannot be detected.
     pid: Option<Pid>,
     is_parent: bool,
 }
 
 impl WatchedProcess {
-    /// The process with this id, or else the parent. An id also works if its process has ended before this call.
+    /// Watches the process with this id, or the parent by default. An id also works if the process has already exited.
     pub fn new(pid: Option<i32>) -> WatchedProcess {
         let parent = getppid();
         let pid = pid.filter(|pid| *pid > 0).and_then(Pid::from_raw);
         WatchedProcess { pid: pid.or(parent), is_parent: pid.is_none() || pid == parent }
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub async fn ended(&self, env: &Env) {
         while !self.has_ended() {
             env.sleep(PAUSE).await;
@@ -36,7 +37,7 @@ impl WatchedProcess {
     fn has_ended(&self) -> bool {
         match self.pid {
             Some(pid) if !self.is_parent => test_kill_process(pid) == Err(Errno::SRCH),
-            // A child gets another parent at once, also while the process that has ended keeps its id.
+            // A child is reparented immediately, even while the exited process still holds its PID.
             parent => getppid() != parent,
         }
     }

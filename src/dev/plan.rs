@@ -1,7 +1,7 @@
-//! From the options of `ottla dev` to the ports and the settings of each node.
+//! Derives each node's ports and settings from the options of `ottla dev`.
 //!
-//! Settings come, the later winning, from [`DEFAULTS`], `--config`, `--override`, and what the plan itself decides: the
-//! addresses, ids and directories. Variables of the environment are no settings here.
+//! In increasing order of precedence, settings come from [`DEFAULTS`], `--config`, `--override`, and the values that
+//! the plan itself sets: addresses, ids and directories. Environment variables are not read as settings.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub const FAULTS_PORT: u16 = 9490;
 const KAFKA_PORT: u16 = 9092;
 const CONTAINER_PORT: u16 = 29092;
 
-/// The listeners of node 1 beside Kafka's, with their usual ports. `--advertise` opens the first two.
+/// The non-Kafka listeners of node 1, with their default ports. `--advertise` exposes the first two.
 const SERVICES: [(&str, u16); 4] = [
     ("ottla.registry.listener", 8081),
     ("ottla.rest.listener", 8082),
@@ -28,25 +28,25 @@ const SERVICES: [(&str, u16); 4] = [
     ("ottla.metrics.listener", 9404),
 ];
 
-/// Settings that say the same as one that the plan decides, or contradict it.
+/// Settings that duplicate or contradict a setting that the plan controls.
 const RIVALS: [&str; 4] = ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
 
-/// Keeps its usual default if the data is kept.
+/// This setting keeps its normal default if the data directory is persistent.
 const SYNC: &str = "ottla.sync.before.ack";
 
-/// What a test should not wait for.
+/// Defaults that remove delays, so that tests do not have to wait.
 const DEFAULTS: [(&str, &str); 18] = [
     (SYNC, "false"),
     ("ottla.direct.io", "false"),
     ("ottla.log.preallocate", "false"),
-    // A laptop with a few hundred megabytes left has room for a test.
+    // A laptop with a few hundred megabytes left has enough free space for a test.
     ("ottla.disk.reserve.bytes", "16777216"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.share.assignment.interval.ms", "0"),
     ("group.streams.assignment.interval.ms", "0"),
-    // Members of these groups learn of their partitions by heartbeats.
+    // Members of these groups receive their assignments through heartbeats.
     ("group.consumer.heartbeat.interval.ms", "200"),
     ("group.consumer.min.heartbeat.interval.ms", "100"),
     ("group.share.heartbeat.interval.ms", "200"),
@@ -57,7 +57,7 @@ const DEFAULTS: [(&str, &str); 18] = [
     ("broker.heartbeat.interval.ms", "250"),
     // Nodes that start together may split their first vote, and then wait for an election timeout.
     ("controller.quorum.fetch.timeout.ms", "1000"),
-    // A node that is started before a majority waits for it.
+    // A node that starts before a majority is running waits for that majority.
     ("initial.broker.registration.timeout.ms", "2147483647"),
 ];
 
@@ -76,14 +76,14 @@ const PARTITION_COUNTS: [&str; 3] = [
     "share.coordinator.state.topic.num.partitions",
 ];
 
-/// What the user has asked for.
+/// The user's command-line options.
 pub struct DevOptions {
-    /// From 1 to [`NODES_MAX`]. By default 1, or as many as the kept directory has.
+    /// From 1 to [`NODES_MAX`]. Defaults to 1, or to the node count of an existing data directory.
     pub nodes: Option<u16>,
     /// Where the data is kept; `None` for a temporary directory.
     pub data_dir: Option<PathBuf>,
     pub containers: Option<ContainerAccess>,
-    /// The port of node 1; the other nodes follow it.
+    /// The port of node 1; the other nodes use the following ports.
     pub port: Option<u16>,
     pub free_ports: bool,
     pub topics: Vec<TopicSpec>,
@@ -130,7 +130,7 @@ pub(crate) struct DevPlan {
     pub faults_port: u16,
     /// The ports that `--free-ports` would replace.
     pub default_ports: Vec<u16>,
-    /// Held to the end, so that a stopped node gets its ports back.
+    /// Held for the lifetime of the cluster, so that a stopped node can restart on the same ports.
     _reserved: Vec<ReservedPort>,
 }
 
@@ -329,7 +329,8 @@ fn config(
     Ok((loaded.config, loaded.warnings))
 }
 
-/// With three nodes or more, topics survive the loss of one. Every node coordinates some groups.
+/// The default settings for a cluster size. With three nodes or more, topics survive the loss of one node. Every node
+/// coordinates some groups.
 fn defaults(nodes: u16) -> impl Iterator<Item = (&'static str, String)> {
     let all = |keys: &'static [&'static str], value: u16| keys.iter().map(move |key| (*key, value.to_string()));
     let replicas = nodes.min(3);

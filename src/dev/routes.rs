@@ -1,7 +1,7 @@
-//! The port of faults: JSON over HTTP below `/faults`.
+//! The fault injection API: JSON over HTTP under `/faults`.
 //!
-//! Invariants: a request of a web page is refused, also under a name that was pointed at this machine. A fault goes on
-//! when its caller stops waiting.
+//! Invariants: requests from web pages are rejected, even under a host name that was pointed at this machine (DNS
+//! rebinding). A fault injection continues even if its caller stops waiting.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const BODY_BYTES_MAX: usize = 4096;
 const ROUTES: &str = "GET /faults, DELETE /faults, and POST /faults/ACTION, where ACTION is error, delay, drop, \
                       move-leader, stop-node, start-node, fill-disk, free-disk or clear";
 
-/// Never returns.
+/// Serves the fault injection API. The future never completes.
 pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevCluster>) -> BoxFuture<'static, ()> {
     let tasks = env.clone();
     let cluster = Arc::clone(cluster);
@@ -56,7 +56,7 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
     }
 }
 
-/// `None` if there is no such fault.
+/// Performs a fault action. Returns `None` if the action is unknown.
 async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Option<Value>, FaultRejection> {
     if matches!(action, "error" | "delay" | "drop") {
         let added = cluster.faults().add(parse::<RequestFaultSpec>(body)?.fault(action, cluster)?);
@@ -98,7 +98,8 @@ fn state(cluster: &DevCluster, nodes: &DevNodes) -> Value {
     json!({ "faults": faults, "nodes": nodes.states() })
 }
 
-/// A browser names the page's origin in every request that can change something.
+/// True if the request comes from a local client and not a web page. Browsers send the page's origin with every request
+/// that can change state.
 fn is_of_local_program(request: &PlainRequest) -> bool {
     let host = request.header("host").and_then(|host| host.split(':').next());
     !request.has_header("origin") && matches!(host, Some("127.0.0.1" | "localhost"))

@@ -1,8 +1,9 @@
-//! A key that encrypts data with AES-256-GCM.
+//! A data key, which encrypts data with AES-256-GCM.
 //!
-//! What it writes: key id (8 bytes), the writer's salt (16), a counter (8), ciphertext, tag (16). The key itself
-//! encrypts nothing. Whenever it is loaded, it draws a salt, derives a key from it by HKDF-SHA256, and counts that
-//! key's nonces in memory. So a truncation, a restored backup or a cloned disk cannot bring a nonce back.
+//! Output format: key id (8 bytes), the writer's salt (16), a counter (8), ciphertext, tag (16). The key is never used
+//! for encryption directly. Each time it is loaded, it generates a random salt, derives a key from it with HKDF-SHA256,
+//! and keeps the nonce counter of the derived key in memory. A truncation, a restored backup or a cloned disk therefore
+//! cannot cause nonce reuse.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,9 +17,9 @@ use parking_lot::Mutex;
 use crate::key_error::KeyError;
 
 const TAG_BYTES: usize = 16;
-/// How much longer encrypted bytes are than plain ones.
+/// The number of bytes that encryption adds to the plaintext.
 pub const ENCRYPTION_OVERHEAD_BYTES: usize = 8 + size_of::<Salt>() + 8 + TAG_BYTES;
-/// The derived keys of earlier writers that are kept. Deriving one again takes about a microsecond.
+/// How many derived keys of earlier writers are cached. Deriving one again takes about a microsecond.
 const READERS_MAX: usize = 4;
 
 pub(crate) type KeyBytes = [u8; 32];
@@ -52,7 +53,7 @@ impl DataKey {
         DataKey::of(u64::from_be_bytes(random()).max(1), random())
     }
 
-    /// A random number that names the key; never 0.
+    /// A random number that identifies the key; never 0.
     pub fn id(&self) -> u64 {
         self.0.id
     }
@@ -64,7 +65,8 @@ impl DataKey {
         stored
     }
 
-    /// As [`DataKey::encrypt`] for two parts, one after the other. Appends to `stored`, in one pass over the bytes.
+    /// Like [`DataKey::encrypt`], but for the concatenation of two slices. Appends to `stored`, in one pass over the
+    /// bytes.
     pub fn encrypt_onto(&self, associated: &[u8], [first, second]: [&[u8]; 2], stored: &mut Vec<u8>) {
         let writer = self.0.writer.get_or_init(|| {
             let salt = random();
@@ -79,14 +81,15 @@ impl DataKey {
         sealed.expect("AES-GCM takes up to 64 GiB");
     }
 
-    /// The bytes that [`DataKey::encrypt`] was given, if neither they nor the `associated` ones have changed.
+    /// Decrypts the output of [`DataKey::encrypt`]. Fails if the data or the `associated` bytes have changed.
     pub fn decrypt(&self, associated: &[u8], stored: &[u8]) -> Result<Vec<u8>, KeyError> {
         let mut plain = vec![0; stored.len().saturating_sub(ENCRYPTION_OVERHEAD_BYTES)];
         self.decrypt_into(associated, stored, &mut plain)?;
         Ok(plain)
     }
 
-    /// As [`DataKey::decrypt`]. `plain` is [`ENCRYPTION_OVERHEAD_BYTES`] shorter than `stored`.
+    /// Like [`DataKey::decrypt`], but writes into `plain`, which must be [`ENCRYPTION_OVERHEAD_BYTES`] shorter than
+    /// `stored`.
     pub fn decrypt_into(&self, associated: &[u8], stored: &[u8], plain: &mut [u8]) -> Result<(), KeyError> {
         let (id, rest) = stored.split_first_chunk().ok_or(KeyError::Changed)?;
         let (salt, rest) = rest.split_first_chunk().ok_or(KeyError::Changed)?;
@@ -143,7 +146,7 @@ fn nonce(counter: [u8; 8]) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-/// Random bytes from the system. They never come from `Env`, whose numbers a simulation repeats.
+/// Random bytes from the operating system. They never come from `Env`, whose random numbers repeat in a simulation.
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).expect("the system has random numbers");

@@ -1,6 +1,8 @@
-//! The metadata store with encrypted values. The keys of its rows stay plain: they are letters and numbers.
+//! A metadata store that encrypts its values. Row keys stay in plaintext, because they contain only letters and
+//! numbers.
 //!
-//! Invariants: either all values are encrypted and the store has the mark, or none is. A value is bound to its row.
+//! Invariants: either all values are encrypted and the store has the marker row, or no value is. Each encrypted value
+//! is bound to its row.
 
 use std::io;
 use std::path::Path;
@@ -12,14 +14,15 @@ use crate::key_error::KeyError;
 use crate::key_ring::{KeyRing, METADATA};
 use ottla_base::meta_store::{MetaStore, StoreWrite};
 
-/// The row that marks an encrypted store, and its values: whether old files may still hold plain values.
+/// The row that marks a store as encrypted. Its value, one of the next two constants, shows whether old files may still
+/// hold plaintext values.
 const MARK: &[u8] = b"~encrypted";
 const CONVERTED: &[u8] = &[0];
 const PURGED: &[u8] = &[1];
 
 type PlainRows = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A store that encrypts the values of another.
+/// A metadata store that wraps another one and encrypts its values.
 pub struct EncryptedStore {
     inner: Arc<dyn MetaStore>,
     ring: KeyRing,
@@ -27,8 +30,9 @@ pub struct EncryptedStore {
 }
 
 impl EncryptedStore {
-    /// `inner` as its user needs it. With a ring, values that are plain are encrypted first, in one write; `purge` must
-    /// then remove their old bytes from the store's files. Without a ring, an encrypted store is refused. Blocking.
+    /// Opens `inner`, with encryption if there is a key ring. Existing plaintext values are first encrypted, in one
+    /// write; `purge` must then remove their old bytes from the store's files. Without a key ring, opening an encrypted
+    /// store fails. Blocking.
     pub fn open(
         inner: Arc<dyn MetaStore>,
         ring: Option<&KeyRing>,
@@ -60,7 +64,7 @@ impl EncryptedStore {
         rows.iter().any(|(row, _)| row == MARK)
     }
 
-    /// All rows of a store, encrypted or not, with plain values.
+    /// Returns all rows of a store with plaintext values, whether or not the store is encrypted.
     pub fn plain_rows(rows: PlainRows, ring: Option<&KeyRing>) -> io::Result<PlainRows> {
         if EncryptedStore::is_among(&rows) { decrypted_rows(ring.ok_or_else(no_ring)?, rows) } else { Ok(rows) }
     }

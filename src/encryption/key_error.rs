@@ -1,20 +1,20 @@
-//! Why a key is not available, or does not decrypt.
+//! The errors for a key that is unavailable or fails to decrypt.
 
 use std::fmt;
 
 /// The end of the message of [`KeyError::Retired`], for callers that have only the text.
 pub const RETIRED: &str = "which was retired (permanently destroyed)";
 
-/// Why a key is not available, or does not decrypt. No variant holds a key.
+/// Why a key is unavailable or fails to decrypt. No variant contains key material.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyError {
     /// The key with this id was destroyed on purpose.
     Retired(u64),
-    /// The key with this id is not among those at hand.
+    /// The key with this id is not among the available keys.
     Unknown(u64),
     /// The root key with the fingerprint `needed` is not among those that were `given`.
     OtherRoot { needed: String, given: Vec<String> },
-    /// The bytes, or their associated data, are not the ones that were encrypted.
+    /// The data or its associated data was modified after encryption.
     Changed,
     /// The source of the root key or the key ring cannot be used; the text says why.
     Unusable(String),

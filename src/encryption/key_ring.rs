@@ -1,8 +1,8 @@
-//! A node's key ring: the keys of its topics and of its metadata, and the ids of those that were retired.
+//! A node's key ring: the data keys of its topics and its metadata, and the ids of retired keys.
 //!
-//! Invariants: a change is on disk before any caller sees it, and one that cannot be written changes nothing. The
-//! serial rises with every change. Readers never wait for a disk. A change writes the whole ring, 61 bytes for each
-//! key: it happens when topics are created or their keys rotate, once for all topics of an image.
+//! Invariants: a change is on disk before any caller sees it, and a change that cannot be written has no effect. The
+//! serial number increases with every change. Readers never wait for disk I/O. A change rewrites the whole ring, at 61
+//! bytes per key. Changes happen when topics are created or their keys are rotated, once for all topics of an image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +17,7 @@ use crate::root_keys::{RootKeys, fingerprint};
 use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, TopicId};
 
-/// What the key of the metadata is filed under. No topic has this id.
+/// The topic id under which the metadata key is stored. No real topic has this id.
 pub(crate) const METADATA: TopicId = KafkaUuid::ZERO;
 const MAGIC: &[u8; 8] = formats::KEY_RING_1.marker();
 /// Magic, ring id and serial: not encrypted, but authenticated.
@@ -54,7 +54,7 @@ struct RingEntry {
 }
 
 impl KeyRing {
-    /// Reads a ring, and writes nothing; `None` if there is none. Blocking.
+    /// Reads a key ring without writing anything. Returns `None` if there is none. Blocking.
     pub fn open(root: &RootKeys, place: RingPlace) -> Result<Option<KeyRing>, KeyError> {
         let Some(stored) = place.read()? else { return Ok(None) };
         let contents = RingContents::decode(root, &stored)
@@ -73,7 +73,7 @@ impl KeyRing {
         Ok(ring)
     }
 
-    /// An empty ring that is stored nowhere, for tests.
+    /// Creates an empty key ring that exists only in memory, for tests.
     pub fn in_memory(root: &RootKeys) -> KeyRing {
         KeyRing::open_or_create(root, RingPlace::Memory(Default::default())).expect("memory can be written")
     }
@@ -87,7 +87,7 @@ impl KeyRing {
         self.0.contents.read().note.clone()
     }
 
-    /// Makes a key for each topic and generation that has none; they are on disk when this returns. Blocking.
+    /// Creates a key for each topic and generation that has none. The keys are on disk when this returns. Blocking.
     pub fn prepare(&self, wanted: &[(TopicId, u32)]) -> Result<(), KeyError> {
         if wanted.iter().all(|&(topic, generation)| self.writing_key(topic, generation).is_some()) {
             return Ok(());
@@ -113,12 +113,12 @@ impl KeyRing {
         self.0.contents.read().by_id.get(&id).ok_or(KeyError::Unknown(id))?.key.clone().ok_or(KeyError::Retired(id))
     }
 
-    /// The generation of a key, also of a retired one.
+    /// The generation of a key, even if the key is retired.
     pub fn generation_of(&self, id: u64) -> Option<u32> {
         self.0.contents.read().by_id.get(&id).map(|entry| entry.generation)
     }
 
-    /// The topics that have keys here, or retired ones, ascending. Those that were deleted are among them.
+    /// The topics that have live or retired keys in this ring, in ascending order, including deleted topics.
     pub fn topics(&self) -> Vec<TopicId> {
         let contents = self.0.contents.read();
         let topics = contents.by_id.values().map(|entry| entry.topic).filter(|topic| *topic != METADATA);
@@ -131,7 +131,7 @@ impl KeyRing {
         self.retire_all(&[(topic, below)].into())
     }
 
-    /// The same for many topics, with one write. Blocking.
+    /// Like `retire`, but for many topics in one write. Blocking.
     pub fn retire_all(&self, below: &BTreeMap<TopicId, u32>) -> Result<Vec<u64>, KeyError> {
         assert!(!below.contains_key(&METADATA), "the key of the metadata is never retired");
         let mut retired = Vec::new();
@@ -148,7 +148,7 @@ impl KeyRing {
         Ok(retired)
     }
 
-    /// Wraps the ring with the current root key, unless it is so wrapped. Blocking.
+    /// Rewraps the ring with the current root key, unless that key already wraps it. Blocking.
     pub fn rewrap(&self) -> Result<(), KeyError> {
         self.change(|contents| contents.note.root != self.0.root.fingerprint())
     }
@@ -166,7 +166,7 @@ impl KeyRing {
         let mut attempted = self.0.attempted.lock();
         let mut contents = self.0.contents.read().clone();
         if edit(&mut contents) {
-            // Writing over the keys of another process would destroy its data.
+            // Overwriting the keys of another process would destroy its data.
             let is_foreign = |stored: &Vec<u8>| stored.last_chunk() != attempted.as_ref() && !contents.covers(stored);
             if place.read()?.as_ref().is_some_and(is_foreign) {
                 let why = format!(
@@ -200,7 +200,7 @@ impl RingContents {
         self.by_id.insert(id, entry);
     }
 
-    /// True unless `stored` is another ring, or a later state of this one.
+    /// True unless `stored` is a different ring, or a later revision of this one.
     fn covers(&self, stored: &[u8]) -> bool {
         id_and_serial(stored).is_none_or(|(id, serial)| id == self.note.ring && serial <= self.note.serial)
     }
@@ -240,7 +240,8 @@ impl RingContents {
     }
 }
 
-/// What a stored ring says of itself, unchecked; `None` if it is none.
+/// Reads the id and serial number from the header of a stored ring, without authenticating them. Returns `None` if
+/// `stored` is not a key ring.
 pub(crate) fn id_and_serial(stored: &[u8]) -> Option<(KafkaUuid, u64)> {
     let mut fields = stored.get(..HEAD_BYTES)?.strip_prefix(MAGIC)?;
     Some((KafkaUuid(u128::from_be_bytes(take(&mut fields))), u64::from_be_bytes(take(&mut fields))))

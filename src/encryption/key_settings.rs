@@ -1,6 +1,7 @@
-//! Finding the key ring that a node's data directories need.
+//! Locates the key ring that a node's data directories need.
 //!
-//! Invariant: a refusal has written nothing, and names the root key or the ring that is missing.
+//! Invariant: when the settings are rejected, nothing has been written, and the error names the missing root key or key
+//! ring.
 
 use std::path::{Path, PathBuf};
 
@@ -9,21 +10,21 @@ use crate::key_ring::{KeyRing, id_and_serial};
 use crate::ring_file::{KEY_RING_FILE, RingNote, RingPlace};
 use crate::root_keys::RootKeys;
 
-/// Where the keys of a node are. The default is a node without encryption.
+/// The locations of a node's keys. The default is a node without encryption.
 #[derive(Clone, Default)]
 pub struct KeySettings {
     /// `ottla.encryption.root.key`.
     pub root_source: Option<String>,
-    /// `ottla.encryption.key.ring`; `None`: in a data directory.
+    /// `ottla.encryption.key.ring`. If `None`, the key ring is in a data directory.
     pub ring_path: Option<PathBuf>,
-    /// For tools: files among which to look for each directory's ring.
+    /// For tools: additional files to search for each directory's key ring.
     pub other_rings: Vec<PathBuf>,
-    /// `ottla.unclean.start.enable`: an older copy of the ring is taken, though it may lack keys.
+    /// `ottla.unclean.start.enable`: accept an older copy of the key ring, even though it may be missing keys.
     pub accepts_older_ring: bool,
 }
 
 impl KeySettings {
-    /// From the values of `ottla.encryption.root.key` and `ottla.encryption.key.ring`.
+    /// Creates the settings from the values of `ottla.encryption.root.key` and `ottla.encryption.key.ring`.
     pub fn new(root_source: Option<&str>, ring_path: &str) -> KeySettings {
         let ring_path = Some(ring_path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);
         KeySettings { root_source: root_source.map(str::to_owned), ring_path, ..KeySettings::default() }
@@ -35,7 +36,7 @@ impl KeySettings {
         Ok(self.find_rings(directories)?.into_iter().flatten().next())
     }
 
-    /// As [`KeySettings::find_ring`] for each of the `directories`, which may be of several nodes.
+    /// Like [`KeySettings::find_ring`], but for each of the `directories`, which may belong to different nodes.
     pub fn find_rings(&self, directories: &[PathBuf]) -> Result<Vec<Option<KeyRing>>, KeyError> {
         let notes = notes_of(directories)?;
         let Some((first, note)) = notes.first() else { return Ok(vec![None; directories.len()]) };
@@ -53,9 +54,9 @@ impl KeySettings {
         directories.iter().map(ring_of).collect()
     }
 
-    /// As [`KeySettings::find_ring`], for a process that holds the locks of the `directories` and will write to them.
-    /// With a root key they are encrypted from now on: a missing ring is created, by default in `home`, and each
-    /// directory gets its note. `None` without a root key. Blocking.
+    /// Like [`KeySettings::find_ring`], but for a process that holds the locks of the `directories` and will write to
+    /// them. With a root key, they are encrypted from now on: a missing ring is created, by default in `home`, and a
+    /// `RingNote` is written to each directory. Returns `None` without a root key. Blocking.
     pub fn take_ring(&self, directories: &[PathBuf], home: &Path) -> Result<Option<KeyRing>, KeyError> {
         let notes = notes_of(directories)?;
         let Some(source) = &self.root_source else {
@@ -70,7 +71,8 @@ impl KeySettings {
                 RingPlace::File { path: path.clone(), directories: directories.to_vec() },
             )?,
         };
-        // The ring stays usable under the root key that has just opened it, and a full disk must not stop a start.
+        // Errors are only logged: the ring stays usable with the root key that just opened it, and a full disk must not
+        // prevent startup.
         let noted = directories.iter().map(|directory| ring.note().write(directory));
         for error in std::iter::once(ring.rewrap()).chain(noted).filter_map(Result::err) {
             tracing::warn!(%error, "cannot update the encryption key ring file or a log directory's \
@@ -86,7 +88,8 @@ impl KeySettings {
         self.ring_path.clone().or_else(found).unwrap_or_else(|| home.join(KEY_RING_FILE))
     }
 
-    /// The ring at `path`, if it is the one that the `notes` ask for; `None` if there is neither a ring nor a note.
+    /// Opens the ring at `path` and checks that it is the one that the `notes` require. Returns `None` if there is
+    /// neither a ring nor a note.
     fn check(
         &self,
         root: &RootKeys,

@@ -1,7 +1,7 @@
-//! Where a key ring is stored, and the note by which a data directory names its ring.
+//! Key ring storage, and the `RingNote` file in which a data directory identifies its key ring.
 //!
-//! Invariants: a file is replaced atomically and durably. The ring is written before the notes, so a note's serial is
-//! never above that of the current ring.
+//! Invariants: files are replaced atomically and durably. The ring is written before the notes, so the serial number in
+//! a note is never higher than that of the current ring.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::key_error::KeyError;
 use ottla_base::ids::KafkaUuid;
 
-/// The name of the key ring in a data directory, unless `ottla.encryption.key.ring` names another place.
+/// The file name of the key ring in a data directory, unless `ottla.encryption.key.ring` sets another path.
 pub const KEY_RING_FILE: &str = "key-ring";
 /// The file in a data directory that holds its [`RingNote`].
 pub const RING_NOTE_FILE: &str = "encryption.properties";
@@ -22,7 +22,7 @@ pub const RING_NOTE_FILE: &str = "encryption.properties";
 /// Where a key ring is stored.
 #[derive(Clone)]
 pub enum RingPlace {
-    /// In a file. Each change is noted in the data `directories`.
+    /// In a file. Each change is also recorded in the data `directories`.
     File {
         path: PathBuf,
         directories: Vec<PathBuf>,
@@ -34,18 +34,19 @@ pub enum RingPlace {
 #[derive(Clone, Default)]
 pub struct MemoryRing(Arc<Mutex<Option<Vec<u8>>>>);
 
-/// What a data directory needs to be opened. It holds no secret, and is part of a backup.
+/// Identifies the key ring that is required to open a data directory. It contains no secret, and is included in
+/// backups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RingNote {
     pub ring: KafkaUuid,
-    /// The number of the ring's last change. A ring with a lower one may lack keys.
+    /// The serial number of the ring's last change. A ring with a lower serial number may be missing keys.
     pub serial: u64,
-    /// The fingerprint of the root key that wrapped the ring then.
+    /// The fingerprint of the root key that wrapped the ring at that time.
     pub root: String,
 }
 
 impl RingNote {
-    /// The note in a data directory; `None` if encryption was never used there.
+    /// Reads the note in a data directory. Returns `None` if encryption was never used there.
     pub fn read(directory: &Path) -> Result<Option<RingNote>, KeyError> {
         let path = directory.join(RING_NOTE_FILE);
         let Some(bytes) = read_if_there(&path)? else { return Ok(None) };
@@ -82,9 +83,9 @@ impl RingPlace {
     pub(crate) fn write(&self, ring: &[u8], note: &RingNote) -> Result<(), KeyError> {
         match self {
             RingPlace::File { path, directories } => {
-                // A link leads to the ring on another volume, and must stay a link.
+                // The path may be a symbolic link to a ring on another volume, and must remain a link.
                 replace(&fs::canonicalize(path).unwrap_or_else(|_| path.clone()), ring, 0o600)?;
-                // One failed disk must not stop the others. Its note merely asks for an older serial.
+                // One failed disk must not block the others. Its note simply keeps requiring an older serial number.
                 for error in directories.iter().filter_map(|directory| note.write(directory).err()) {
                     tracing::warn!(%error, "cannot update encryption.properties in a log directory");
                 }

@@ -1,7 +1,7 @@
-//! The root keys: the first one wraps, and all of them unwrap.
+//! The root keys. The first key is used for wrapping, and any of them can be used for unwrapping.
 //!
-//! Invariant: a key that this process has loaded stays available to it, also if a reload no longer finds it. What it
-//! wrapped can therefore still be wrapped anew.
+//! Invariant: once this process has loaded a key, the key stays available even if a reload no longer finds it. Anything
+//! that it wrapped can therefore still be rewrapped.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::data_key::{DataKey, KeyBytes, key_id_of};
 use crate::key_error::KeyError;
 use crate::root_source;
 
-/// The keys that `ottla.encryption.root.key` gives. Clones share them.
+/// The keys that `ottla.encryption.root.key` provides. Clones share them.
 #[derive(Clone)]
 pub struct RootKeys {
     source: Option<Arc<str>>,
@@ -27,7 +27,7 @@ impl RootKeys {
         Ok(RootKeys::of(Some(source.into()), root_source::read(source)?))
     }
 
-    /// The keys in `text`, as a source would give it.
+    /// Parses the keys in `text`, which has the same format as a root key source.
     pub fn from_lines(text: &str) -> Result<RootKeys, KeyError> {
         Ok(RootKeys::of(None, root_source::parse(text.as_bytes()).map_err(KeyError::Unusable)?))
     }
@@ -43,7 +43,7 @@ impl RootKeys {
         Ok(())
     }
 
-    /// The name of the current key: 16 hexadecimal digits, from which the key cannot be computed.
+    /// The fingerprint of the current key: 16 hexadecimal digits, from which the key cannot be computed.
     pub fn fingerprint(&self) -> String {
         fingerprint(self.current().id())
     }
@@ -53,14 +53,14 @@ impl RootKeys {
         self.encrypt(context, &[&key.id().to_be_bytes()[..], key.material()].concat())
     }
 
-    /// The key that [`RootKeys::wrap`] was given, with whichever of the root keys wrapped it.
+    /// Decrypts the output of [`RootKeys::wrap`], using whichever root key wrapped it.
     pub fn unwrap(&self, wrapped: &[u8], context: &[u8]) -> Result<DataKey, KeyError> {
         let plain = self.decrypt(context, wrapped)?;
         let (id, material) = plain.split_first_chunk().ok_or(KeyError::Changed)?;
         Ok(DataKey::of(u64::from_be_bytes(*id), material.try_into().map_err(|_| KeyError::Changed)?))
     }
 
-    /// True if the current root key wrapped this.
+    /// True if `wrapped` was wrapped with the current root key.
     pub fn is_current(&self, wrapped: &[u8]) -> bool {
         key_id_of(wrapped) == Some(self.current().id())
     }

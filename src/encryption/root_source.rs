@@ -1,7 +1,7 @@
-//! Where root keys come from, and how users write them.
+//! Reads root keys from their source, and parses the formats in which users write them.
 //!
-//! Invariant: an error names the source and the line, and never shows what the source holds, nor a command, which may
-//! contain a token.
+//! Invariant: an error names the source and the line. It never shows the contents of the source, or a command, which
+//! may contain a token.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,22 +16,22 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use crate::data_key::KeyBytes;
 use crate::key_error::KeyError;
 
-/// A source that gives more is something else, such as `/dev/urandom`.
+/// A source that provides more than this is not a key source; it may be `/dev/urandom`, for example.
 const SOURCE_BYTES_MAX: u64 = 16 << 10;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_POLL: Duration = Duration::from_millis(5);
 const HOW: &str = "A root key is 32 random bytes in base64 or hex; generate one with `openssl rand -base64 32`";
 
-/// A new random root key, as a source gives it.
+/// Generates a random root key, in the format of a root key source.
 pub fn new_root_key() -> String {
     base64::engine::general_purpose::STANDARD.encode(crate::data_key::random::<32>())
 }
 
-/// The keys that `source` gives: at least one. Blocking.
+/// Reads the keys from `source`. Returns at least one key. Blocking.
 pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
     let unusable = |why: String| KeyError::Unusable(format!("ottla.encryption.root.key: {why}"));
     let named = source.split_once(':').map(|(kind, name)| (kind.trim(), name.trim()));
-    // A key that was pasted in the place of a name must not be printed as one.
+    // A key that was pasted in place of a name must not be printed in an error message.
     let (what, bytes) = match named.filter(|(_, name)| !name.is_empty() && !is_pasted_key(name)) {
         Some(("file", path)) => {
             let path = path.strip_prefix("//").filter(|path| path.starts_with('/')).unwrap_or(path);
@@ -51,7 +51,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
     parse(&bytes).map_err(|why| unusable(format!("{what} {why}")))
 }
 
-/// The keys in a text: at least one. Blanks or commas separate them, and `#` begins a comment.
+/// Parses at least one key from text. Keys are separated by whitespace or commas, and `#` starts a comment.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     if bytes.len() as u64 > SOURCE_BYTES_MAX {
         return Err(format!("is too large: the limit for root keys is 16 KiB. {HOW}"));
@@ -90,7 +90,8 @@ fn decode(word: &str) -> Option<KeyBytes> {
     bytes.try_into().ok()
 }
 
-/// A path or a name of 43 characters may be valid base64 by chance, so that counts only with its padding.
+/// True if `name` looks like a key. A path or name of 43 characters may be valid base64 by chance, so base64 is treated
+/// as a key only with its padding.
 fn is_pasted_key(name: &str) -> bool {
     name.len() != 43 && decode(name).is_some()
 }
@@ -103,7 +104,7 @@ fn read_bounded(source: impl Read) -> io::Result<Vec<u8>> {
     }
 }
 
-/// What a shell command prints. Its errors go to this process's standard error.
+/// Runs a shell command and returns its standard output. Its standard error goes to that of this process.
 #[allow(clippy::disallowed_methods, reason = "it waits for another process, which no Env simulates")]
 pub(crate) fn run(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
     let mut shell = Command::new("/bin/sh");
@@ -112,7 +113,7 @@ pub(crate) fn run(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
     for _ in 0..timeout.as_millis() / COMMAND_POLL.as_millis() {
         match (child.try_wait()?, child.stdout.as_mut()) {
             (Some(status), Some(output)) if status.success() => {
-                // The command may have left an agent behind that keeps the pipe open.
+                // The command may have left a background agent running that keeps the pipe open.
                 rustix::io::ioctl_fionbio(&*output, true)?;
                 return read_bounded(output);
             }
@@ -120,7 +121,7 @@ pub(crate) fn run(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
             (None, _) => std::thread::sleep(COMMAND_POLL),
         }
     }
-    // The group may have ended just now.
+    // The process group may have just exited.
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     child.wait()?;
     Err(io::Error::other(format!("the command timed out after {} seconds", timeout.as_secs())))

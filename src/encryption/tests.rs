@@ -1,4 +1,4 @@
-//! Keys as users write them, bytes as the docs describe them, and what a ring refuses.
+//! Tests for root key input formats, the documented byte formats, and the cases that a key ring rejects.
 
 use std::collections::BTreeSet;
 use std::fs;

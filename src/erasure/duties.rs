@@ -1,7 +1,7 @@
-//! What follows the passes: the purge, the changes of the key ring, and the reports to the controller.
+//! The steps that follow the log rewrite passes: purging, updating the key ring, and reporting to the controller.
 //!
-//! Invariant: a job that erases or retires is not reported while a data directory is offline, or has a log of its
-//! topic that no partition uses: the records may be there.
+//! Invariant: a job that erases records or retires keys is not reported while a data directory is offline, or holds a
+//! log of the job's topic that no partition uses, because the records may still be there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,12 +23,12 @@ pub(crate) struct Duties {
     is_broker: bool,
     has_tier: bool,
     partitions: Partitions,
-    /// The newest job that was looked at.
+    /// The id of the newest job that has been examined.
     seen: u32,
-    /// The jobs that this node has to carry out, and those that it has yet to report.
+    /// The jobs that this node must still run and, in `done`, those that it has completed but not yet reported.
     owed: BTreeSet<u32>,
     done: BTreeMap<u32, JobWork>,
-    /// A job for which this broker has yet to report that there is no tier any more.
+    /// A job for which this broker must still report that tiered storage is no longer configured.
     given_up: Option<u32>,
     /// After a failure, when to try again.
     retry_at: Instant,
@@ -61,7 +61,7 @@ impl Duties {
         self.owed.is_empty() && self.done.is_empty() && self.given_up.is_none()
     }
 
-    /// Does all that the passes so far allow. `image` is in effect.
+    /// Does all the work that the completed passes allow. `image` must already be in effect on this node.
     pub(crate) async fn fulfil(&mut self, image: &ClusterImage, passes: &mut Passes) {
         let new = image.orders.iter().rev().take_while(|state| state.order.id > self.seen);
         let owed: Vec<u32> = new.filter(|state| self.owes(state)).map(|state| state.order.id).collect();
@@ -81,7 +81,8 @@ impl Duties {
         self.give_up_tier(image).await;
     }
 
-    /// A broker that had left the cluster reports what was completed without it. A controller has only a key ring.
+    /// True if this node must still run and report the job. A broker that had left the cluster also reports jobs that
+    /// completed without it. A controller has only a key ring.
     fn owes(&self, state: &JobState) -> bool {
         let node = self.partitions.node();
         let is_concerned = match self.is_broker {
@@ -99,7 +100,7 @@ impl Duties {
         for (job, _) in ready.iter().filter(|(job, _)| removes(job)) {
             topics.extend(earlier_ids(&image.topics, &job.topic_name, job.topic).into_iter().chain([job.topic]));
         }
-        // A job that fails holds up no other.
+        // A failed job does not block other jobs.
         let mut outcome = if topics.is_empty() { Ok(()) } else { self.purge(image, &topics).await };
         match outcome {
             Ok(()) => passes.note_purged(&topics),
@@ -124,13 +125,13 @@ impl Duties {
         outcome
     }
 
-    /// What the logs here have done of a job; `None` unless all are through.
+    /// The work that this node's logs have done for a job; `None` unless all of them have finished.
     fn work_in_logs(&self, job: &Job) -> Option<JobWork> {
         let log_dirs = self.partitions.log_dirs();
         let mut work = JobWork::default();
         let has_unreached = || log_dirs.offline().0 > 0 || log_dirs.has_unclaimed(job.topic);
         match job.kind {
-            // The reconciler has given the logs their keys.
+            // The reconciler has already given the logs their keys.
             JobKind::Rotate | JobKind::RotateRoot => return Some(work),
             _ if has_unreached() => return None,
             _ => {}
@@ -157,7 +158,7 @@ impl Duties {
         Ok(())
     }
 
-    /// Returns the ids of the keys that are destroyed.
+    /// Applies a job to the key ring. Returns the ids of the destroyed keys.
     async fn change_keys(&self, image: &ClusterImage, job: &Job) -> Result<Vec<u64>, KeyError> {
         let Some(ring) = self.partitions.key_ring().cloned() else { return Ok(Vec::new()) };
         let retired = match job.kind {
@@ -167,16 +168,17 @@ impl Duties {
                 return self.env.blocking(rewrap).await.map(|()| Vec::new());
             }
             JobKind::EraseAndRetire | JobKind::Retire => {
-                // The operator means a name, whose older backups may hold it under other ids.
+                // The operator specifies a topic by name, and older backups may hold that name under other topic ids.
                 let earlier = earlier_ids(&image.topics, &job.topic_name, job.topic);
                 earlier.into_iter().map(|topic| (topic, u32::MAX)).chain([(job.topic, job.id)]).collect()
             }
             JobKind::RetireDeleted => {
-                // The image is read second, so that it has every topic that has just got a key.
+                // The image is read second, so that it includes every topic that has just received a key.
                 let with_keys = ring.topics();
                 let image = self.metadata.image();
                 let is_listed = |KafkaUuid(id)| job.hashes.binary_search(&id).is_ok();
-                // If the oldest deletion that the image remembers precedes the job, so does every forgotten one.
+                // If the oldest deletion that the image still lists precedes the job, so does every deletion that it no
+                // longer lists.
                 let covers_forgotten =
                     job.hashes.len() >= DELETED_MAX && image.topics.deletions().next().is_some_and(is_listed);
                 let is_forgotten = |topic| {
@@ -191,7 +193,8 @@ impl Duties {
         self.env.blocking(move || ring.retire_all(&retired)).await
     }
 
-    /// The manifest outlives `ottla.tier.url`. The broker that would keep the tier then reports that none does.
+    /// The manifest remains after `ottla.tier.url` is unset. The broker that would be the tier maintainer then reports
+    /// that no broker maintains the tier.
     async fn give_up_tier(&mut self, image: &ClusterImage) {
         let maintainer = || maintenance_broker(&image.brokers);
         let is_due =
@@ -205,7 +208,7 @@ impl Duties {
     }
 
     async fn report(&mut self, image: &ClusterImage) {
-        // A report also completes a job that waited for a broker which has left since.
+        // A report also completes a job that was waiting for a broker that has since left the cluster.
         let is_overdue = |state: &&JobState| {
             state.nodes.contains_key(&self.partitions.node()) && awaited_by(state, image) == (Vec::new(), false)
         };

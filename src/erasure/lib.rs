@@ -28,11 +28,11 @@ use ottla_config::Config;
 use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 
-/// The pause while work waits for something else, and after a failure.
+/// The pause while work is blocked on something else, and the pause after a failure.
 const WAITING_PAUSE: Duration = Duration::from_millis(500);
 const FAILED_PAUSE: Duration = Duration::from_secs(10);
 
-/// What the task works with.
+/// The dependencies of the erasure task.
 pub struct Eraser {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,

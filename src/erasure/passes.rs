@@ -1,6 +1,7 @@
-//! The logs that need a pass. They take turns, so that a large one holds up no job of another topic.
+//! Schedules the logs that need a rewrite pass. They take turns, so that a large log does not block the jobs of other
+//! topics.
 //!
-//! Invariant: one step runs at a time, within `log.cleaner.io.max.bytes.per.second`.
+//! Invariant: only one step runs at a time, throttled by `log.cleaner.io.max.bytes.per.second`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use ottla_config::Config;
 use ottla_metadata::Jobs;
 use ottla_partitions::{DiskCare, Partitions, RewriteTurn};
 
-/// The steps, of about a megabyte each, in one turn.
+/// The number of steps in one turn. Each step covers about a megabyte.
 const TURN_STEPS: u32 = 128;
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
@@ -26,9 +27,9 @@ pub(crate) struct Passes {
     env: Env,
     config: Arc<ArcSwap<Config>>,
     partitions: Partitions,
-    /// Each with the time from which it may have its next turn.
+    /// The logs that need a pass, each with the earliest time of its next turn.
     pending: BTreeMap<TopicIdPartition, Instant>,
-    /// The topics of which a log is through, and that have not been purged since.
+    /// The topics that have not been purged since one of their logs finished its pass.
     unpurged: BTreeSet<TopicId>,
     /// The logs whose last turn has failed.
     failing: BTreeMap<TopicIdPartition, SupervisedProgress>,
@@ -51,7 +52,7 @@ impl Passes {
         }
     }
 
-    /// Gives every log a turn. True if one can go on at once.
+    /// Gives every log a turn. Returns true if any log can continue immediately.
     pub(crate) async fn take_turns(&mut self, jobs: &Jobs) -> bool {
         self.more().now_or_never();
         let now = self.env.now();
@@ -71,7 +72,7 @@ impl Passes {
         has_more
     }
 
-    /// `None` after a failure.
+    /// Gives one log a turn. Returns `None` after a failure.
     async fn take_turn(&mut self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteTurn> {
         let failing = self.failing.remove(&id);
         let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteTurn::Done) };
@@ -94,7 +95,7 @@ impl Passes {
         turn.inspect_err(report).ok()
     }
 
-    /// The topics whose logs are all through, and that need a purge.
+    /// The topics that need a purge and whose logs have all finished their pass.
     pub(crate) fn finished(&self) -> BTreeSet<TopicId> {
         let logs = |topic| {
             TopicIdPartition { topic, partition: 0 }..=TopicIdPartition { topic, partition: PartitionIndex::MAX }
@@ -107,7 +108,7 @@ impl Passes {
     }
 }
 
-/// How long to wait after a step to keep to the rate. A rate of 0 or below is no limit.
+/// How long to wait after a step to stay within the rate. A rate of 0 or less means unlimited.
 fn pause_after(worked: Duration, bytes: u64, bytes_per_second: f64) -> Duration {
     time_at_rate(bytes, bytes_per_second).saturating_sub(worked).min(PAUSE_MAX)
 }

@@ -1,7 +1,7 @@
-//! The ACLs of the cluster, and those that apply to one resource.
+//! The ACLs of the cluster, and the lookup of those that apply to one resource.
 //!
-//! Invariants: an ACL is there once; a pattern without ACLs is absent. A membership of a role counts while both its ACL
-//! and its mark are there. Marks are stored as ACLs, and no client sees them. Pure.
+//! Invariants: there are no duplicate ACLs, and a pattern without ACLs is absent. A role membership is effective only
+//! while both its ACL and its marker exist. Markers are stored as ACLs, and no client sees them. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::members::RoleMembers;
 use ottla_security::acl::{Acl, AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD};
 use ottla_security::roles::RoleMembership;
 
-/// Every ACL, by what it is about.
+/// Every ACL, indexed by resource pattern.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct Acls {
     by_pattern: OrdMap<ResourcePattern, Arc<BTreeSet<AclRule>>>,
@@ -22,7 +22,7 @@ pub struct Acls {
     bytes: usize,
 }
 
-/// The node of a pattern's set has room for eleven rules, however few it holds.
+/// The tree node of a pattern's set has capacity for eleven rules, however few it holds.
 const PATTERN_BYTES: usize = 12 * size_of::<AclRule>() + 2 * size_of::<ResourcePattern>();
 
 fn rule_size(rule: &AclRule) -> usize {
@@ -58,7 +58,7 @@ impl Acls {
         self.by_pattern.get(&acl.pattern).is_some_and(|rules| rules.contains(&acl.rule))
     }
 
-    /// Every ACL that has the form of a membership, whether it counts or not.
+    /// Every ACL that has the form of a role membership, whether it is effective or not.
     pub fn memberships(&self) -> impl Iterator<Item = RoleMembership> {
         self.iter().filter_map(|(pattern, rule)| RoleMembership::of_acl(pattern, rule))
     }
@@ -71,7 +71,7 @@ impl Acls {
         &self.members
     }
 
-    /// What a snapshot holds: the ACLs and the marks.
+    /// What a snapshot holds: the ACLs and the membership markers.
     pub(super) fn stored(&self) -> impl Iterator<Item = Acl> {
         let acls = self.iter().map(|(pattern, rule)| Acl { pattern: pattern.clone(), rule: rule.clone() });
         acls.chain(self.marks.iter().map(RoleMembership::mark))
@@ -92,7 +92,8 @@ impl Acls {
         let pattern = |pattern_type, name: &str| ResourcePattern { resource_type, pattern_type, name: name.to_owned() };
         let mut found: Vec<(&ResourcePattern, &BTreeSet<AclRule>)> = Vec::new();
         found.extend(self.of(&pattern(PatternType::Literal, name)));
-        // The last pattern up to a prefix is that prefix, or shows how much of the name a shorter one can have.
+        // The last pattern that sorts at or before a prefix is either a match, or bounds the length of the next shorter
+        // match.
         let mut prefix = name;
         while !prefix.is_empty() {
             let Some((last, rules)) = self.by_pattern.range(..=pattern(PatternType::Prefixed, prefix)).next_back()
@@ -145,7 +146,7 @@ impl Acls {
     }
 }
 
-/// The part of `text` with which `other` begins, too.
+/// The longest common prefix of `text` and `other`.
 fn shared_prefix<'a>(text: &'a str, other: &str) -> &'a str {
     let differs = text.char_indices().zip(other.chars()).find(|((_, one), other)| one != other);
     let end = differs.map_or(text.len().min(other.len()), |((at, _), _)| at);

@@ -1,8 +1,8 @@
-//! What the controller writes down about its own moves, so that the next controller goes on with them.
+//! The state that the controller persists about its own reassignments, so that the next controller can continue them.
 //!
-//! All of it is kept as settings of brokers whose names are no numbers: no request can name them, and every release
-//! keeps them in its snapshots. What grows with the partitions has a resource for each, because a change copies all
-//! settings of its resource. Pure.
+//! All of it is stored as settings of brokers with non-numeric names: no request can refer to them, and every release
+//! keeps them in its snapshots. State that grows with the number of partitions has one resource per partition, because
+//! a change copies all settings of its resource. Pure.
 
 use crate::ClusterImage;
 use crate::record::MetadataRecord;
@@ -14,32 +14,32 @@ const MOVES: &str = "balancer.moves";
 const REMOVED: &str = "balancer.removed";
 const VALUE: &str = "value";
 
-/// One fact about the balancer as a whole.
+/// One item of the balancer's global state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BalancerNote {
-    /// Balancing is continuous, or a run is under way.
+    /// Continuous balancing is enabled, or a run is in progress.
     On,
     /// A user has cancelled a move.
     Paused,
-    /// The brokers that took replicas when [`PartitionNote::Had`] was last forgotten.
+    /// The brokers that accepted replicas when [`PartitionNote::Had`] was last cleared.
     Members,
     /// The brokers that have been down for too long.
     Gone,
 }
 
-/// One fact about a partition.
+/// One item of a partition's balancing state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PartitionNote {
-    /// Its replicas before its first move, then the brokers that it was moved to.
+    /// The partition's replicas before its first move, followed by the brokers that it was moved to.
     Had,
-    /// A user has placed it while balancing was on.
+    /// A user reassigned the partition while balancing was enabled.
     Pinned,
 }
 
 /// Why the controller has begun a reassignment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MoveReason {
-    /// It takes a replica off a broker that drains or is gone.
+    /// The move takes a replica off a broker that is draining or permanently lost.
     Evacuation,
     /// It keeps a topic even during a drain.
     Drain,
@@ -51,7 +51,7 @@ impl BalancerNote {
         value(image, STATE, self.key())
     }
 
-    /// The record that makes the note so; none if it is so.
+    /// The record that sets the note to `text`; `None` if it already has that value.
     pub fn change(self, image: &ClusterImage, text: Option<String>) -> Option<MetadataRecord> {
         (self.of(image) != text).then(|| record(STATE, self.key(), text))
     }
@@ -95,7 +95,7 @@ impl MoveReason {
     }
 }
 
-/// The reassignments that the controller has begun. One that has just ended is still among them.
+/// The reassignments that the controller has started, including any that have just ended.
 pub fn own_moves(image: &ClusterImage) -> Vec<(TopicId, PartitionIndex, MoveReason)> {
     let read = |(key, word): (&String, &String)| {
         let (topic, index) = parse_partition(key)?;
@@ -110,12 +110,12 @@ pub fn is_own_move(image: &ClusterImage, topic: TopicId, index: PartitionIndex) 
     value(image, MOVES, &format!("{topic}:{index}")).is_some()
 }
 
-/// The record that adds a partition to [`own_moves`], or takes it out.
+/// The record that adds a partition to [`own_moves`], or removes it.
 pub fn own_move_record(topic: TopicId, index: PartitionIndex, reason: Option<MoveReason>) -> MetadataRecord {
     record(MOVES, &format!("{topic}:{index}"), reason.map(|reason| reason.word().to_owned()))
 }
 
-/// The process that had this id when the broker was unregistered at the end of its drain.
+/// The incarnation that had this broker ID when the broker was unregistered at the end of its drain.
 pub fn removed_incarnation(image: &ClusterImage, broker: BrokerId) -> Option<KafkaUuid> {
     KafkaUuid::parse(&value(image, REMOVED, &broker.to_string())?)
 }
@@ -125,7 +125,7 @@ pub fn removal_record(broker: BrokerId, incarnation: Option<KafkaUuid>) -> Metad
     record(REMOVED, &broker.to_string(), incarnation.map(|id| id.to_string()))
 }
 
-/// The ids in a list with commas. What is no id is left out.
+/// Parses a comma-separated list of broker IDs, skipping invalid entries.
 pub fn parse_brokers(text: &str) -> impl Iterator<Item = BrokerId> {
     text.split(',').filter_map(|id| id.trim().parse().ok().map(BrokerId))
 }

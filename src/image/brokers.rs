@@ -1,7 +1,7 @@
 //! Registered brokers.
 //!
-//! Invariants: a broker's epoch is the offset of the record that registered its incarnation, so it is unique in the
-//! cluster and rises; fencing does not end an epoch, only a new registration does. Pure.
+//! Invariants: a broker's epoch is the offset of the record that registered its incarnation, so epochs are unique in
+//! the cluster and increase. Fencing does not end an epoch; only a new registration does. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,8 @@ pub struct Broker {
     pub rack: Option<String>,
     /// A fenced broker leads nothing, and is in no ISR unless it is the last member and there is no ELR.
     pub fenced: bool,
-    /// The broker is in controlled shutdown, and must not become a leader. The offset of the record that says so.
+    /// Set while the broker is in controlled shutdown and must not become a leader. The value is the offset of the
+    /// record that started the shutdown.
     pub shutting_down: Option<Offset>,
     pub endpoints: Vec<Endpoint>,
     /// Supported levels by feature name, both ends inclusive.
@@ -55,7 +56,7 @@ impl Broker {
         }
     }
 
-    /// Where a new replica goes, if there is only one place.
+    /// The directory for a new replica, if the broker has only one.
     pub fn default_directory(&self) -> KafkaUuid {
         match self.log_dirs[..] {
             [] => directory::MIGRATING,
@@ -64,7 +65,7 @@ impl Broker {
         }
     }
 
-    /// True if the broker takes new partitions: one of its directories does.
+    /// True if the broker accepts new partitions, because at least one of its directories does.
     pub fn takes_partitions(&self) -> bool {
         self.log_dirs.is_empty() || self.log_dirs.iter().any(|id| !self.cordoned_dirs.contains(id))
     }
@@ -114,7 +115,7 @@ impl Broker {
 }
 
 impl Broker {
-    /// An unfenced broker without anything else, for tests.
+    /// A minimal unfenced broker, for tests.
     #[doc(hidden)]
     pub fn plain(id: i32) -> Broker {
         Broker {
@@ -144,7 +145,7 @@ pub struct BrokerChange {
 }
 
 impl BrokerChange {
-    /// A change of nothing.
+    /// An empty change.
     pub fn of(id: BrokerId, epoch: i64) -> BrokerChange {
         BrokerChange { id, epoch, fenced: None, shutting_down: None, log_dirs: None, cordoned_dirs: None }
     }

@@ -1,7 +1,7 @@
 //! Client quotas (KIP-546), and the filter that finds them.
 //!
-//! Invariants: an entity without quotas is absent; a quota is above 0 and its key fits its entity. Sentences are
-//! Kafka's (`ClientQuotaControlManager`), because the tools print them. Pure.
+//! Invariants: an entity without quotas is absent. A quota is greater than 0, and its key is valid for its entity.
+//! Error messages match Kafka's (`ClientQuotaControlManager`), because the tools print them. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -43,7 +43,7 @@ pub enum QuotaEntity {
 }
 
 impl QuotaEntity {
-    /// The entity made of these parts; refuses combinations that Kafka does not have.
+    /// Builds the entity from these parts. Rejects combinations that Kafka does not support.
     pub fn of(parts: &BTreeMap<String, QuotaName>) -> Result<QuotaEntity, ApiError> {
         let mut user = None;
         let mut client = None;
@@ -121,7 +121,7 @@ impl QuotaEntity {
     }
 }
 
-/// As Kafka's sentences show it.
+/// Formats the entity as in Kafka's messages.
 impl fmt::Display for QuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let part = |(kind, name): (&str, Option<&str>)| format!("{kind}={}", name.unwrap_or("null"));
@@ -162,7 +162,7 @@ impl ClientQuotas {
         self.entities.get(entity)?.get(key).copied()
     }
 
-    /// True if it is the very same section: nothing changed in between.
+    /// True if the quotas are unchanged between the two images.
     pub fn is_same(&self, other: &ClientQuotas) -> bool {
         self.entities.ptr_eq(&other.entities) || self == other
     }
@@ -182,7 +182,7 @@ impl ClientQuotas {
     }
 }
 
-/// What a filter demands of one part of an entity.
+/// What a filter requires of one part of an entity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum QuotaMatch {
     /// This name, or the default.
@@ -215,7 +215,7 @@ impl QuotaFilter {
     }
 }
 
-/// The refusal of an entity or a value that Kafka does not have.
+/// The error for an entity or a value that Kafka does not support.
 pub fn invalid_quota(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
 }

@@ -11,13 +11,14 @@ const TIER_INDEX: u8 = 21;
 const JOB_ARCHIVED: u8 = 22;
 const EPOCH_JUMP: u8 = 23;
 
-/// One fact of the metadata log.
+/// One record of the metadata log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClusterRecord {
     Base(MetadataRecord),
     /// The part of the tier's manifest that is stored in the bucket changed.
     TierIndex(IndexRecord),
-    /// A completed job is stored in the archive topic. It leaves the image, or stays there without its hashes.
+    /// A completed job was stored in the archive topic. It is removed from the image, or stays there without its
+    /// hashes.
     JobArchived {
         id: u32,
         keeps_summary: bool,

@@ -29,7 +29,7 @@ impl Features {
         self.level(ELR_VERSION) > 0
     }
 
-    /// The level of the transaction protocol: 1 has a newer format of records, 2 raises the producer's epoch with every
+    /// The level of the transaction protocol: 1 uses a newer record format, and 2 bumps the producer epoch with every
     /// transaction (KIP-890).
     pub fn transaction_version(&self) -> i16 {
         self.level(TRANSACTION_VERSION)

@@ -1,14 +1,14 @@
-//! Bounds-checked fields: what metadata records, raft entries and snapshots are made of.
+//! Bounds-checked field encoding for metadata records, Raft entries and snapshots.
 //!
-//! Invariants: integers are big endian; a length or count is an `u32` and is checked against what is left before
-//! anything is allocated; reading never panics and never reads past the end. Pure.
+//! Invariants: integers are big-endian. A length or count is a `u32`, and is checked against the remaining bytes before
+//! anything is allocated. Reading never panics and never reads past the end. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_base::ids::{BrokerId, KafkaUuid};
 
-/// Bytes that are not what they should be, and where.
+/// A decoding error, with a description of what is malformed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MalformedMetadata(pub &'static str);
 
@@ -92,7 +92,7 @@ impl FieldWriter {
         self.bytes.extend_from_slice(value);
     }
 
-    /// Appends bytes that end with the buffer, without a length.
+    /// Appends bytes that extend to the end of the buffer, without a length prefix.
     pub fn rest(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
     }
@@ -133,7 +133,7 @@ impl FieldWriter {
         });
     }
 
-    /// A body with its length in front, so that a reader can step over what it does not know.
+    /// Writes a length-prefixed body, so that a reader can skip fields that it does not know.
     pub fn body(&mut self, write: impl FnOnce(&mut FieldWriter)) {
         let at = self.bytes.len();
         self.u32(0);

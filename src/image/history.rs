@@ -1,8 +1,8 @@
-//! The history of a cluster: which founding its metadata log goes back to, and which recoveries it has passed.
+//! The history of a cluster: the bootstrap that its metadata log originates from, and the recoveries since then.
 //!
-//! Two nodes with one cluster id may have logs that have nothing in common, or that parted at a recovery. Raft cannot
-//! tell, because terms and indexes repeat. The history is a setting of a broker whose name is no number: no request
-//! can name it, and every release keeps it in its snapshots. Pure.
+//! Two nodes with the same cluster ID may have logs that are unrelated, or that diverged at a recovery. Raft cannot
+//! detect this, because terms and indexes repeat. The history is stored as a setting of a broker with a non-numeric
+//! name: no request can refer to it, and every release keeps it in its snapshots. Pure.
 
 use std::fmt;
 
@@ -15,13 +15,13 @@ pub(crate) const RESOURCE: &str = "quorum";
 const KEY: &str = "history";
 const RECOVERED_MS: &str = "recovered.ms";
 
-/// The history of a metadata log. The default is that of every cluster whose founder did not write one.
+/// The history of a metadata log. The default applies to every cluster that was bootstrapped without writing one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
-    /// Drawn at the founding.
+    /// Generated randomly when the cluster is bootstrapped.
     pub id: KafkaUuid,
     pub founded_ms: WallMillis,
-    /// Some voters did not answer at the founding: one of them may have had a log.
+    /// Some voters did not respond during bootstrap, so one of them may have had a log.
     pub is_partial: bool,
     /// One id for each `ottla recover`, the oldest first.
     pub recoveries: Vec<KafkaUuid>,
@@ -42,14 +42,15 @@ impl History {
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
     }
 
-    /// True if one or more recoveries have made this history out of `other`.
+    /// True if this history descends from `other` through one or more recoveries.
     pub fn is_recovered_from(&self, other: &History) -> bool {
         self.id == other.id
             && self.recoveries.len() > other.recoveries.len()
             && self.recoveries.starts_with(&other.recoveries)
     }
 
-    /// True after a recovery, unless the node has left its cluster with it (`--alone`): that recovery is its founding.
+    /// True after a recovery, unless the node used it to leave its cluster (`--alone`). Such a recovery bootstraps a
+    /// new history.
     pub fn awaits_voters(&self) -> bool {
         self.recoveries.last().is_some_and(|last| *last != self.id)
     }

@@ -1,8 +1,9 @@
-//! Jobs to erase records and to change keys, and what each node has done of them (decision 31).
+//! Erasure and key rotation jobs, and each node's progress on them (decision 31).
 //!
-//! Invariants: ids rise from 1, with gaps after a recovery. A job holds hashes of record keys, never a key. A report
-//! and the completion are never taken back. A replica may return at any time, so a completed job leaves the image
-//! only for the archive topic, and the newest of each topic and kind stays as a *summary* without hashes. Pure.
+//! Invariants: IDs increase from 1, with gaps after a recovery. A job holds hashes of record keys, never the keys.
+//! Reports and completion are never reverted. A replica may return at any time, so a completed job is removed from the
+//! image only by moving it to the archive topic, and the newest job of each topic and kind remains as a *summary*
+//! without hashes. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,20 +17,20 @@ use ottla_base::ids::{
 };
 use ottla_records::{Erasure, Erasures};
 
-/// What a job asks for.
+/// The operation that a job performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JobKind {
     /// Remove the records with certain keys from the topic.
     Erase,
-    /// The same, and then as `Retire`.
+    /// `Erase`, followed by `Retire`.
     EraseAndRetire,
     /// New data of the topic gets a new key.
     Rotate,
     /// All data of the topic gets a new key, and the old keys are destroyed.
     Retire,
-    /// Read the source of the root key again, and wrap all keys under the first that it gives. It has no topic.
+    /// Reread the root key source, and rewrap all keys under the first key that it returns. This job has no topic.
     RotateRoot,
-    /// Destroy the keys of the topics that were deleted before it was given. It has no topic.
+    /// Destroy the keys of the topics that were deleted before the job started. This job has no topic.
     RetireDeleted,
 }
 
@@ -54,35 +55,35 @@ impl JobKind {
     }
 }
 
-/// A job as it was given.
+/// The definition of a job, fixed when it starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Job {
     pub id: u32,
     pub kind: JobKind,
     pub given_ms: WallMillis,
-    /// Random. It salts the hashes, and tells a request that is sent again from a new one.
+    /// A random value that salts the hashes, and distinguishes a retried request from a new one.
     pub salt: u128,
-    /// Zero if the job has none.
+    /// Zero if the job has no topic.
     pub topic: TopicId,
     pub topic_name: String,
-    /// Of the record keys to erase, ascending. For `RetireDeleted`, the ids of the topics instead.
+    /// The hashes of the record keys to erase, in ascending order. For `RetireDeleted`, the topic IDs instead.
     pub hashes: Arc<[u128]>,
-    /// For an erasure, the log end and the leader epoch of each partition when it was given.
+    /// For an erasure, the log end offset and the leader epoch of each partition when the job started.
     pub ends: Vec<(Offset, LeaderEpoch)>,
-    /// The brokers that were registered when it was given.
+    /// The brokers that were registered when the job started.
     pub brokers: Vec<BrokerId>,
 }
 
-/// What a node, or the tier, has done of a job: all that the job asks of it.
+/// The report of a node, or of the tier, that has completed all of its work for a job.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct JobReport {
     pub at_ms: WallMillis,
     pub records_removed: u64,
-    /// The logs that a node went through, or the packs that were rewritten in the tier.
+    /// The number of logs that a node processed, or of packs that were rewritten in the tier.
     pub places: u64,
     /// The ids of the keys that were destroyed.
     pub keys_destroyed: Vec<u64>,
-    /// Of the tier: `ottla.tier.url` is no longer set, so nothing was done there.
+    /// For the tier only: `ottla.tier.url` is no longer set, so nothing was done there.
     pub is_given_up: bool,
     /// The fingerprint of the current root key; empty without one.
     pub root: String,
@@ -98,7 +99,7 @@ pub struct JobState {
     pub completed_ms: Option<WallMillis>,
 }
 
-/// The body of the metadata record of jobs.
+/// The body of the metadata record for jobs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum JobChange {
     Given(Arc<Job>),
@@ -132,7 +133,7 @@ impl Jobs {
         self.by_id.get(&id).map(|state| &**state)
     }
 
-    /// Oldest first, as in all lists here.
+    /// Iterates over the jobs oldest first, as do all other iterators of this type.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &JobState> {
         self.by_id.values().map(|state| &**state)
     }
@@ -166,7 +167,7 @@ impl Jobs {
         self.newest(topic, JobKind::retires)
     }
 
-    /// What the jobs with an id above `after` remove from a partition.
+    /// What the jobs with an ID above `after` erase from a partition.
     pub fn erasures(&self, topic: TopicId, partition: PartitionIndex, after: u32) -> Erasures {
         let later = self.of_topic(topic).rev().take_while(|state| state.order.id > after);
         let mut erasures: Vec<Erasure> = later.filter_map(|state| state.order.erasure(partition)).collect();
@@ -174,7 +175,7 @@ impl Jobs {
         erasures.into_iter().collect()
     }
 
-    /// The topics of the jobs that were given or completed since `before`.
+    /// The topics of the jobs that were started or completed since `before`.
     pub fn changed_since<'a>(&'a self, before: &'a Jobs) -> impl Iterator<Item = TopicId> + 'a {
         let completed = before.open.iter().copied().filter(|id| !self.open.contains(id));
         completed.filter_map(|id| self.by_id(id)).chain(self.after(before.latest())).map(|state| state.order.topic)
@@ -229,7 +230,7 @@ impl Jobs {
         self.by_id.get_mut(&id).map(Arc::make_mut).ok_or_else(|| format!("job {id} does not exist"))
     }
 
-    /// The changes that build it from nothing.
+    /// The changes that rebuild this state from scratch.
     pub(super) fn changes(&self) -> Vec<JobChange> {
         let mut changes = Vec::new();
         for state in self.iter() {
@@ -277,7 +278,7 @@ pub fn erasures_in_tier(jobs: &Jobs, id: TopicIdPartition, after: u32) -> Erasur
 }
 
 impl Job {
-    /// What it removes from a partition; `None` if it erases nothing, or is older than the partition.
+    /// What the job erases from a partition; `None` if it erases nothing, or is older than the partition.
     pub fn erasure(&self, partition: PartitionIndex) -> Option<Erasure> {
         let (end, epoch) = *self.ends.get(usize::try_from(partition).ok()?)?;
         Some(Erasure { order: self.id, salt: self.salt, hashes: self.hashes.clone(), end, epoch })

@@ -59,7 +59,7 @@ use crate::topics::{Topic, Topics};
 use ottla_base::formats;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, ProducerId};
 
-/// Where in the log an image stands. A raft entry stamped with another index has no effect.
+/// An image's position in the metadata log. A Raft entry stamped with a different index has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ImageIndex {
     /// The epoch of the newest claim; 0 before the first.
@@ -93,7 +93,7 @@ pub struct ClusterImage {
     pub delegation_tokens: DelegationTokens,
     pub orders: Jobs,
     pub tier: TierManifest,
-    /// The first producer id that no broker has been given yet.
+    /// The first producer ID that has not been allocated to a broker.
     pub producer_ids: ProducerId,
 }
 
@@ -115,11 +115,12 @@ impl From<ReplayError> for std::io::Error {
     }
 }
 
-/// The version of the snapshot's bytes.
+/// The version of the snapshot format.
 const SNAPSHOT_VERSION: u8 = formats::IMAGE_SNAPSHOT_1.marker();
 
 impl ClusterImage {
-    /// The image after `batch`, which was decided from this image: a record that does not fit is a broken invariant.
+    /// Returns the image after `batch`, which was decided from this image. A record that cannot be applied is a broken
+    /// invariant.
     pub fn replay(&self, batch: &[MetadataRecord]) -> ClusterImage {
         match self.try_replay(batch) {
             Ok(next) => next,
@@ -134,7 +135,8 @@ impl ClusterImage {
         Ok(next)
     }
 
-    /// Becomes the image after `batch`, as [`ClusterImage::replay`], and copies only what another image shares.
+    /// Applies `batch` in place, with the same result as [`ClusterImage::replay`]. Copies only the data that is shared
+    /// with another image.
     pub fn absorb(&mut self, batch: &[MetadataRecord]) {
         if let Err(error) = self.apply_all(batch) {
             panic!("{error}");
@@ -197,7 +199,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// The image as bytes: its index, then the records that build it from nothing.
+    /// Encodes the image: its index, then the records that rebuild it from scratch.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let base = self.records().into_iter().map(ClusterRecord::Base);
         let records: Vec<ClusterRecord> = base.chain(later_records(self)).collect();
@@ -209,7 +211,7 @@ impl ClusterImage {
         out.into_bytes()
     }
 
-    /// The records that build the image from nothing, apart from the tier's indexes.
+    /// The records that rebuild the image from scratch, apart from the tier's indexes.
     pub fn records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         if let Some(ActiveController { node, directory, incarnation }) = self.controller {
@@ -267,7 +269,8 @@ impl ClusterImage {
             return Err(MalformedMetadata("trailing bytes after the last snapshot record").into());
         }
         let mut empty = ClusterImage::default();
-        // The claim in a snapshot is the newest one of many, and raises the epoch from its predecessor.
+        // A snapshot contains only the newest claim, which increments the epoch, so replay starts from the previous
+        // epoch.
         empty.index.controller_epoch = index.controller_epoch.saturating_sub(1);
         Ok(ClusterImage { index, ..replay_records(empty, &records)? })
     }

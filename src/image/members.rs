@@ -1,4 +1,4 @@
-//! Who has which role: an index of the ACLs that make members. Pure.
+//! Role membership: an index of the ACLs that define the members of roles. Pure.
 //!
 //! Invariant: a role without members is absent.
 
@@ -6,10 +6,10 @@ use imbl::{OrdMap, OrdSet};
 
 use ottla_security::roles::{RoleMembership, USER};
 
-/// The memberships that count.
+/// The effective role memberships.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct RoleMembers {
-    /// By role, the names without their type.
+    /// The member names of each role, without their principal type.
     users: OrdMap<String, OrdSet<String>>,
     groups: OrdMap<String, OrdSet<String>>,
 }

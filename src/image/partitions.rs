@@ -1,22 +1,22 @@
-//! One partition as the controller knows it, and the change that a record brings.
+//! The controller's state of one partition, and the changes that records apply to it.
 //!
-//! Invariants: `directories` is empty or has one entry per replica; every change raises the partition epoch by one,
-//! and the leader epoch by one exactly if it names a leader. Pure.
+//! Invariants: `directories` is empty or has one entry per replica. Every change increments the partition epoch, and
+//! increments the leader epoch if and only if it sets the leader. Pure.
 
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch};
 
-/// Stands for the directory of a replica (`DirectoryId`, KIP-858).
+/// Reserved IDs for a replica's directory (`DirectoryId`, KIP-858).
 pub mod directory {
     use ottla_base::ids::KafkaUuid;
 
-    /// The broker has not said yet where it put the replica.
+    /// The broker has not yet reported where it placed the replica.
     pub const UNASSIGNED: KafkaUuid = KafkaUuid(0);
-    /// The replica was in a directory that is gone.
+    /// The replica was in a directory that was lost.
     pub const LOST: KafkaUuid = KafkaUuid(1);
-    /// The replica is older than the knowledge of directories.
+    /// The replica predates directory tracking.
     pub const MIGRATING: KafkaUuid = KafkaUuid(2);
-    /// Among the cordoned directories of a broker: all its directories are full. Older versions ignore it.
+    /// In a broker's list of cordoned directories, means that all its directories are full. Older versions ignore it.
     pub const ALL_FULL: KafkaUuid = KafkaUuid(99);
 
     /// True for an id that no directory may have.
@@ -43,15 +43,15 @@ pub struct PartitionRegistration {
     /// Replicas a reassignment removes.
     pub removing: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
-    /// Rises by one with every record that names a leader.
+    /// Incremented by every record that sets the leader.
     pub leader_epoch: LeaderEpoch,
-    /// Rises by one with every change.
+    /// Incremented by every change.
     pub partition_epoch: i32,
     /// The leader was elected uncleanly and has not recovered yet.
     pub recovering: bool,
 }
 
-/// What changes in a partition; what is `None` stays.
+/// A change to a partition. Fields that are `None` are left unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionChange {
     pub replicas: Option<Vec<BrokerId>>,
@@ -156,7 +156,7 @@ impl PartitionChange {
     }
 }
 
-/// Stands for "no leader" in the bytes (`LeaderConstants.NO_LEADER`).
+/// The encoded value for "no leader" (`LeaderConstants.NO_LEADER`).
 const NO_LEADER: i32 = -1;
 
 fn encode_leader(leader: Option<BrokerId>, out: &mut FieldWriter) {

@@ -1,9 +1,9 @@
-//! Every kind of record in the metadata log: its tag, and which type knows its bytes.
+//! Every kind of record in the metadata log, with its tag and the type that encodes it.
 //!
-//! Layout of one record: tag `u8`, version `u8`, body length `u32`, body. Invariants: a tag is never reused; a newer
-//! version only appends fields, which an older release steps over; a version that this release knows has no bytes
-//! behind its fields. An unknown tag is refused, never skipped: a voter that leaves out a fact is no longer the same as
-//! the others. Pure.
+//! Layout of one record: tag `u8`, version `u8`, body length `u32`, body. Invariants: a tag is never reused. A newer
+//! version only appends fields, which an older release skips. A version that this release knows has no trailing bytes
+//! after its fields. An unknown tag is rejected, never skipped, because a voter that omits a record diverges from the
+//! others. Pure.
 //!
 //! This enum is frozen: a new kind of record goes into [`crate::cluster_record`]. `record/records.golden` pins the
 //! bytes.
@@ -21,12 +21,13 @@ use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, TopicId};
 use ottla_security::acl::Acl;
 use ottla_security::scram::{ScramCredential, ScramMechanism};
 
-/// One fact of the metadata log. The words are KRaft's (`org.apache.kafka.common.metadata`); the bytes are ours.
+/// One record of the metadata log. The names follow KRaft (`org.apache.kafka.common.metadata`), but the encoding is
+/// Ottla's own.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MetadataRecord {
     /// A controller became active. The only record that raises the controller epoch, and by exactly one.
     ControllerClaim { epoch: i32, node: BrokerId, directory: KafkaUuid, incarnation: KafkaUuid },
-    /// Nothing changed, but the log moved.
+    /// Advances the log without changing anything.
     NoOp,
     /// The id of the cluster: the first record after the first claim.
     ClusterId { id: ClusterId },
@@ -36,11 +37,11 @@ pub enum MetadataRecord {
     RegisterBroker(Broker),
     /// A broker is no longer part of the cluster.
     UnregisterBroker { id: BrokerId, epoch: i64 },
-    /// Part of a registration changed; what is `None` stays.
+    /// Part of a registration changed. Fields that are `None` are left unchanged.
     BrokerChange(BrokerChange),
     /// A topic without partitions; its `Partition` records follow.
     Topic { id: TopicId, name: String },
-    /// A topic, its partitions and its settings are gone.
+    /// A topic was deleted, with its partitions and settings.
     RemoveTopic { id: TopicId },
     /// A new partition; its index is the number of partitions the topic had.
     Partition { topic: TopicId, index: PartitionIndex, registration: PartitionRegistration },
@@ -52,7 +53,8 @@ pub enum MetadataRecord {
     ProducerIds { next: i64 },
     /// One quota of one entity; no value means that the quota is removed.
     ClientQuota { entity: QuotaEntity, key: String, value: Option<QuotaValue> },
-    /// The eligible leader replicas of a topic, or of all, are forgotten: what made them eligible has changed.
+    /// Clears the eligible leader replicas of one topic, or of all, because the conditions that made them eligible have
+    /// changed.
     ClearElr { topic: Option<TopicId> },
     /// An ACL was created, or deleted.
     AccessControl { acl: Acl, exists: bool },
@@ -62,12 +64,12 @@ pub enum MetadataRecord {
     DelegationToken { id: String, token: Option<DelegationToken> },
     /// The manifest of the tier changed.
     Tier(TierRecord),
-    /// A job to erase records or to change keys was given, reported or completed.
+    /// An erasure or key rotation job was started, reported on or completed.
     Order(JobChange),
 }
 
-/// The newest version of a kind. 1 added the directories of replicas, cordoned directories, the offset from which a
-/// broker is shutting down, and the text of a cluster id that is no UUID.
+/// The newest version of a record kind. Version 1 added replica directories, cordoned directories, the offset from
+/// which a broker is shutting down, and the text of a cluster ID that is not a UUID.
 const fn newest_version(tag: u8) -> u8 {
     match tag {
         tag::CLUSTER_ID => 1,
@@ -115,7 +117,7 @@ tags! {
     20 ORDER Order;
 }
 
-/// Bytes of the smallest record: what bounds the count of a list of records.
+/// The size of the smallest record, which bounds the element count of a list of records.
 pub const RECORD_BYTES_MIN: usize = 6;
 
 impl MetadataRecord {

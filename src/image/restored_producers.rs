@@ -1,8 +1,9 @@
 //! The producers that were active before the cluster was restored from backups. Pure.
 //!
-//! Each node's backup is from another instant, so a coordinator and a partition may disagree about such a producer's
-//! epoch and open transaction. Its ID is therefore never used for a transaction again, and what it has left open is
-//! aborted. The boundary is a setting beside the [`crate::history`], which every release keeps.
+//! Each node's backup is from a different point in time, so a coordinator and a partition may disagree about such a
+//! producer's epoch and open transaction. Its ID is therefore never used for a transaction again, and any transaction
+//! that it left open is aborted. The ID boundary is a setting stored next to the [`crate::history`], which every
+//! release keeps.
 
 use crate::ClusterImage;
 use crate::history::RESOURCE;
@@ -12,7 +13,7 @@ use ottla_base::ids::ProducerId;
 
 const KEY: &str = "restored.producers.below";
 
-/// `image`, in which all producer IDs that it has given out count as restored.
+/// Returns `image` with all producer IDs allocated so far marked as restored.
 pub fn with_restored_producers(image: &ClusterImage) -> ClusterImage {
     let value = Some(image.producer_ids.to_string());
     let record = MetadataRecord::Config { kind: ResourceKind::Broker, name: RESOURCE.into(), key: KEY.into(), value };

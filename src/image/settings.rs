@@ -52,8 +52,8 @@ pub fn memory_of_groups(settings: &Settings) -> usize {
     settings.group_bytes
 }
 
-/// The memory that a group takes which has these settings, if there are any. Their text is also in the metadata log,
-/// and in a snapshot that is being encoded and written.
+/// The memory that a group with these settings takes; 0 if it has none. The estimate includes the copies of their text
+/// in the metadata log and in a snapshot that is being encoded and written.
 pub fn memory_of_group(name: &str, settings: &SettingMap) -> usize {
     let entries: usize = settings.iter().map(|(key, value)| 64 + key.len() + value.len()).sum();
     if settings.is_empty() { 0 } else { 768 + 4 * (name.len() + entries) }
@@ -113,7 +113,7 @@ impl Settings {
         }
     }
 
-    /// Notes that a resource is about to have `next`.
+    /// Updates the memory accounting before a resource's settings become `next`.
     fn count(&mut self, kind: ResourceKind, name: &str, next: &SettingMap) {
         if kind == ResourceKind::Group {
             self.group_bytes =

@@ -1,8 +1,8 @@
-//! The manifest of the tier: which packs exist in the bucket, and which runs of which partition they hold.
+//! The tier manifest: which packs exist in the bucket, and which runs of which partitions they hold.
 //!
 //! Invariants: the runs of a log, after those of its span ([`IndexedSpan`]), cover `start..end` exactly once, and the
-//! first may begin below `start`; `start` never falls; every run lies in a committed pack; a committed pack gets no
-//! further runs, so one without runs stays dead. Runs end only by a record. Pure.
+//! first may begin below `start`. `start` never decreases. Every run is in a committed pack. A committed pack gets no
+//! further runs, so one without runs stays dead. Runs are removed only by a metadata record. Pure.
 
 mod entries;
 mod index;
@@ -24,7 +24,7 @@ use ottla_base::ids::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;
 pub use record::{RUN_BYTES, TierRecord};
 
-/// All that the cluster knows of its bucket. Cheap to clone.
+/// The cluster's complete metadata about its bucket. Cheap to clone.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct TierManifest {
     pub owner: TierOwner,
@@ -68,7 +68,7 @@ impl TierManifest {
         self.of_topic(RemoteKind::Tiered, topic).any(|(_, log)| log.start < log.end)
     }
 
-    /// The tiered partitions that differ from `before`. Costs what has changed.
+    /// The tiered partitions that differ from `before`. The cost is proportional to the changes.
     pub fn changed_since(&self, before: &TierManifest) -> Vec<TopicIdPartition> {
         let changed = before.logs.diff(&self.logs).map(|item| match item {
             DiffItem::Add(id, _) | DiffItem::Remove(id, _) | DiffItem::Update { new: (id, _), .. } => *id,
@@ -95,7 +95,7 @@ impl TierManifest {
         self.keys.iter().map(|(id, key)| (*id, *key))
     }
 
-    /// Bytes of runs in the bucket, dead or alive.
+    /// The total bytes of runs in the bucket, both live and dead.
     pub fn stored_bytes(&self) -> u64 {
         self.stored_bytes
     }
@@ -154,7 +154,7 @@ impl TierManifest {
         }
     }
 
-    /// The records that build the manifest from nothing, without its indexes.
+    /// The records that rebuild the manifest from scratch, without its indexes.
     pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
         let owner = (self.owner != TierOwner::default()).then_some(TierRecord::Owner(self.owner));
         let keys = self.keys().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
@@ -242,7 +242,7 @@ impl TierManifest {
         self.logs.remove(&id);
     }
 
-    /// Takes runs out of a log and puts `new`, which its pack counts already, in their place.
+    /// Removes runs from a log and puts `new` in their place. `new` must already be counted in its pack.
     fn splice(&mut self, id: RemoteId, range: std::ops::Range<usize>, new: Option<Run>) {
         let Some(log) = self.logs.get_mut(&id).filter(|_| !range.is_empty()) else { return };
         log.bytes += new.map_or(0, |run| u64::from(run.bytes));
@@ -272,7 +272,7 @@ impl TierManifest {
     }
 }
 
-/// True if `new` stands for the same offsets as `old`, apart from those below the log's `start`.
+/// True if `new` covers the same offsets as `old`, apart from those below the log's `start`.
 pub fn replaces_exactly(old: &[Run], new: &Run, start: Offset) -> bool {
     let begins = old.first().is_some_and(|first| (first.from..=first.from.max(start)).contains(&new.from));
     begins && old.last().is_some_and(|last| last.to == new.to)
@@ -329,7 +329,7 @@ impl TierManifest {
         Some(span.first.index..=span.last_index.max(span.first.index))
     }
 
-    /// The same for a span whose runs are still listed.
+    /// Removes a span whose runs are still listed in indexes, and marks those indexes.
     fn drop_span(&mut self, id: TopicIdPartition) {
         if let Some(numbers) = self.take_span(id) {
             self.indexes.note_removal(numbers, topic_bit(id.topic));

@@ -1,6 +1,7 @@
-//! What the cluster remembers about its tier beside the manifest.
+//! The tier state that the cluster stores in addition to the manifest.
 //!
-//! Notes are settings of a broker whose name is no number: no request can name it, and every release keeps it. Pure.
+//! Notes are stored as settings of a broker with a non-numeric name: no request can refer to it, and every release
+//! keeps it. Pure.
 
 use std::collections::BTreeSet;
 
@@ -27,11 +28,11 @@ pub enum TierNote {
     /// The time in the newest restore point that this cluster has begun to write, and the interval at that time.
     PointMs,
     PointIntervalMs,
-    /// No pack in the image has had dead bytes for longer than since this time.
+    /// No pack in the image had dead bytes before this time.
     GarbageSinceMs,
     /// Adopted packs have jobs up to this one applied, so new jobs get higher ids.
     AdoptedOrder,
-    /// How many ranges of offsets the last adoption or rebuild has found in no object.
+    /// The number of offset ranges that the last adoption or rebuild could not find in any object.
     MissingRanges,
     /// The records that were removed, and the packs that were rewritten, for an open job.
     RecordsRemoved(u32),
@@ -41,15 +42,17 @@ pub enum TierNote {
 /// Whether a cluster may change its bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TierStanding {
-    /// It may, once its claim is in the bucket.
+    /// The cluster may change the bucket once its claim is stored there.
     Owner,
-    /// Its metadata went back to this offset. Tiered topics take no records until it has adopted the newest manifest.
+    /// The cluster's metadata was rewound to this offset. Tiered topics accept no records until it has adopted the
+    /// newest manifest.
     Recovered(Offset),
-    /// The same, until the manifest is rebuilt from the packs. True if that takes the place of an adoption.
+    /// Tiered topics accept no records until the manifest is rebuilt from the packs. True if the rebuild replaces an
+    /// adoption.
     Rebuilding(bool),
-    /// It has adopted the restore point of this time, and takes the bucket unless a newer one appears.
+    /// The cluster has adopted the restore point of this time, and takes over the bucket unless a newer one appears.
     Adopted(WallMillis),
-    /// It is a copy, or another cluster has taken the bucket.
+    /// The cluster is a copy, or another cluster has taken over the bucket.
     ReadOnly,
 }
 
@@ -99,7 +102,7 @@ impl TierStanding {
         matches!(self, TierStanding::Recovered(_) | TierStanding::Rebuilding(_))
     }
 
-    /// The notes of this standing, as far as they differ from those in `image`.
+    /// The records that store this state, for the notes that differ from those in `image`.
     pub fn records(self, image: &ClusterImage) -> Vec<MetadataRecord> {
         let set = match self {
             TierStanding::Recovered(offset) => Some((TierNote::Recovered, offset)),

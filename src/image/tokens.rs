@@ -1,6 +1,6 @@
-//! Delegation tokens (KIP-48): who owns them, and how long they count.
+//! Delegation tokens (KIP-48): who owns them, and how long they are valid.
 //!
-//! Invariant: a token's password is not here; every node derives it. Pure.
+//! Invariant: a token's password is not stored here; every node derives it. Pure.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use imbl::OrdMap;
 
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 
-/// A token with which clients log in as its owner. Principals are written `Type:name`.
+/// A token with which clients authenticate as its owner. Principals are written `Type:name`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DelegationToken {
     pub owner: String,
-    /// The principal that asked for it.
+    /// The principal that requested the token.
     pub requester: String,
     pub renewers: Vec<String>,
     /// When it was issued; this and the others are in milliseconds since 1970.
@@ -23,12 +23,12 @@ pub struct DelegationToken {
 }
 
 impl DelegationToken {
-    /// True if it counts no more.
+    /// True if the token is no longer valid.
     pub fn has_expired(&self, now_ms: i64) -> bool {
         self.expires_ms.min(self.max_ms) < now_ms
     }
 
-    /// True if this principal owns the token, has asked for it or may renew it (`TokenInformation.ownerOrRenewer`).
+    /// True if this principal owns the token, requested it or may renew it (`TokenInformation.ownerOrRenewer`).
     pub fn is_known_to(&self, principal: &str) -> bool {
         self.requester == principal || self.may_be_renewed_by(principal)
     }

@@ -10,8 +10,8 @@ use imbl::{OrdMap, OrdSet, Vector};
 use crate::partitions::{PartitionChange, PartitionRegistration};
 use ottla_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
 
-/// Deleted topics whose ids are remembered, the newest ones. A broker that was down while more were
-/// deleted keeps the logs of the older ones and reports them.
+/// How many of the most recently deleted topic IDs are remembered. A broker that was down during more deletions than
+/// this keeps the logs of the older topics and reports them.
 pub const DELETED_MAX: usize = 10_000;
 
 /// A topic.
@@ -44,12 +44,12 @@ pub struct TopicChanges {
 pub struct Topics {
     by_name: OrdMap<TopicName, Arc<Topic>>,
     names: OrdMap<TopicId, TopicName>,
-    /// Names with `.` or `_`, under the form in which metrics would confuse them.
+    /// Names that contain `.` or `_`, keyed by the form in which they would collide in metrics.
     lookalikes: OrdMap<TopicName, OrdSet<TopicName>>,
     partitions: usize,
-    /// The newest deletions, oldest first: proof that a log may go.
+    /// The most recent deletions, oldest first. An entry is proof that the topic's logs may be deleted.
     deletions: Vector<TopicId>,
-    /// The names of the same topics. One that an older release has put into a snapshot is called `deleted`.
+    /// The names of the topics in `deletions`. A topic that an older release wrote into a snapshot is named `deleted`.
     deleted: OrdMap<TopicId, TopicName>,
 }
 
@@ -104,8 +104,8 @@ impl Topics {
         self.partitions
     }
 
-    /// An existing topic whose metrics would have the same name as those of a topic `name`: `.` and `_` look alike
-    /// there.
+    /// An existing topic whose metric names would collide with those of a topic `name`, because metrics do not
+    /// distinguish `.` from `_`.
     pub fn lookalike(&self, name: &str) -> Option<&TopicName> {
         self.lookalikes.get(lookalike_form(name)?.as_str())?.get_min()
     }
@@ -184,8 +184,9 @@ impl Topics {
         Ok(())
     }
 
-    /// Forgets the eligible leader replicas of one topic, or of all. They stay where the ISR is empty: such a partition
-    /// has no leader, so nothing was committed without them, and no other replica is known to have everything.
+    /// Clears the eligible leader replicas of one topic, or of all. They are kept where the ISR is empty: such a
+    /// partition has no leader, so nothing was committed without them, and no other replica is known to have
+    /// everything.
     pub(super) fn clear_elr(&mut self, topic: Option<TopicId>) -> Result<(), String> {
         let has_some = |partition: &PartitionRegistration| !partition.isr.is_empty() && !partition.elr.is_empty();
         let of_all = || self.iter().filter(|topic| topic.partitions.iter().any(has_some)).map(|topic| topic.id);

@@ -24,7 +24,7 @@ use ottla_security::Secret;
 use ottla_security::delegation::TokenPasswords;
 use ottla_security::listeners::SecuritySettings;
 
-/// Holds the fields from their first use on.
+/// Holds the fields, which are initialized on first use.
 pub(super) type ServicesSlot = OnceLock<Box<ServicesFields>>;
 
 #[deprecated(note = "use `logins`, `share_state`, `topics` or `transactions` of `Services`")]

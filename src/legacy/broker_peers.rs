@@ -1,4 +1,4 @@
-//! The connections of a client as bare peers, for users of the library. The broker itself uses
+//! Exposes a client's connections as plain peers, for users of the library. The broker itself uses
 //! [`crate::BrokerHandles::client`].
 
 use std::sync::OnceLock;
@@ -9,7 +9,7 @@ use ottla_client::NetworkTransport;
 use ottla_metadata::ClusterImage;
 use ottla_peer::{Connector, Peer};
 
-/// Connections to other brokers, opened when they are needed first.
+/// Connections to other brokers, opened on first use.
 #[deprecated(note = "use `KafkaClient`")]
 pub struct BrokerPeers {
     client_id: &'static str,
@@ -17,7 +17,7 @@ pub struct BrokerPeers {
 }
 
 impl BrokerPeers {
-    /// No connections yet. `client_id` names their purpose in the logs of the other brokers.
+    /// Starts without connections. `client_id` identifies their purpose in the logs of the other brokers.
     #[deprecated(note = "use `KafkaClient`")]
     pub fn new(client_id: &'static str) -> BrokerPeers {
         BrokerPeers { client_id, transport: OnceLock::new() }

@@ -34,7 +34,7 @@ pub struct TransactionManagerFields {
     pub connections: TransactionConnections,
 }
 
-/// Holds the fields from their first use on.
+/// Holds the fields, which are initialized on first use.
 pub(super) struct TransactionManagerSlot {
     connector: Connector,
     fields: OnceLock<Box<TransactionManagerFields>>,

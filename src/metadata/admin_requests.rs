@@ -1,6 +1,6 @@
-//! How any node learns the state of the quorum: it asks the leader by Kafka's DescribeQuorum. Read-only.
+//! Lets any node read the state of the quorum, by sending Kafka's DescribeQuorum request to the leader. Read-only.
 //!
-//! Invariants: every question ends with its timeout. There is at most one connection for each controller that is known.
+//! Invariants: every request is bounded by its timeout. There is at most one connection to each known controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,23 +20,23 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, Offset};
 use ottla_peer::{Address, Peer};
 
-/// The first version with the ids of directories.
+/// The first DescribeQuorum version that includes directory ids.
 const VERSION: i16 = 2;
 
-/// Asks controllers about the quorum.
+/// Queries controllers for the state of the quorum.
 pub struct QuorumRequest {
     metadata: Metadata,
-    /// Where controllers listen, by the settings.
+    /// The configured controller addresses.
     seeds: Vec<Address>,
     peers: Mutex<BTreeMap<Address, Peer>>,
 }
 
-/// Why a controller gave no answer, in a sentence that begins with its address.
+/// Why a controller did not respond, as a message that starts with its address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unreached {
-    /// It is down, cut off or too slow.
+    /// The controller is down, unreachable or too slow.
     Silent(String),
-    /// It runs, but TLS, the login or its authorizer stands in the way.
+    /// The controller is running, but TLS, authentication or authorization failed.
     Refused(String),
 }
 
@@ -45,7 +45,8 @@ impl QuorumRequest {
         QuorumRequest { metadata, seeds, peers: Mutex::default() }
     }
 
-    /// What the leader that this node knows says. That one may have lost its voters.
+    /// Returns the quorum state reported by the leader that this node knows of. That leader may have lost contact with
+    /// its voters.
     pub async fn ask_leader(&self, timeout: Duration) -> Option<QuorumState> {
         if let Some(state) = self.metadata.quorum_state() {
             return Some(state);
@@ -54,7 +55,7 @@ impl QuorumRequest {
         self.ask(address, timeout).await.ok()?
     }
 
-    /// What every controller says; `None` from one that does not lead.
+    /// Queries every known controller. The result is `None` for a controller that is not the leader.
     pub async fn ask_all(&self, timeout: Duration) -> Vec<Result<Option<QuorumState>, Unreached>> {
         let mut known: BTreeSet<Address> = self.seeds.iter().cloned().collect();
         known.extend(self.metadata.active_controller().map(|(_, address)| address));
@@ -85,7 +86,8 @@ impl QuorumRequest {
 }
 
 impl Metadata {
-    /// The directory by which this controller is known as a voter: zero for a static one. `None` on a broker only.
+    /// Returns the directory id that identifies this controller as a voter, which is zero for a static voter. `None` on
+    /// a broker-only node.
     pub fn voter_directory(&self) -> Option<KafkaUuid> {
         match &self.role {
             NodeRole::Controller { quorum, .. } => Some(KafkaUuid(quorum.own_id().directory)),
@@ -93,7 +95,7 @@ impl Metadata {
         }
     }
 
-    /// Where this node stands in the quorum.
+    /// Returns this node's Raft status in the quorum.
     pub fn standing(&self) -> RaftStanding {
         match &self.role {
             NodeRole::Controller { quorum, .. } => quorum.standing(),
@@ -101,7 +103,7 @@ impl Metadata {
         }
     }
 
-    /// What this node has sent and committed since its start.
+    /// Returns the counters of what this node has sent and committed since startup.
     pub fn quorum_figures(&self) -> &QuorumFigures {
         &self.published.figures
     }
@@ -112,7 +114,7 @@ impl Metadata {
     }
 }
 
-/// The quorum in an answer, without the addresses of its nodes.
+/// Extracts the quorum state from a response, without the addresses of its nodes.
 fn state(response: &DescribeQuorumResponse) -> Option<QuorumState> {
     let partition = response.topics.first()?.partitions.first().filter(|partition| partition.error_code == 0)?;
     let replica = |told: &ReplicaState| QuorumReplica {

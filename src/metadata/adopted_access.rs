@@ -14,21 +14,23 @@ use ottla_image::{ClusterImage, MetadataRecord};
 use ottla_security::acl::{Acl, Permission, ResourceType};
 use ottla_security::roles::{MEMBERS, role_of};
 
-/// An entry of access control.
+/// An access control entry: an ACL, a SCRAM credential or a delegation token.
 struct AccessEntry {
     creation: MetadataRecord,
     removal: MetadataRecord,
 }
 
-/// The record that notes the entries of a recovered `image`. The note of an adoption that has not completed stays.
+/// Returns the record that stores the digests of the entries in a recovered `image`. If an adoption has not completed,
+/// its digests are kept and no record is returned.
 pub(crate) fn note_entries(image: &ClusterImage) -> Option<MetadataRecord> {
     let digests = entries(image).into_iter().flat_map(|(identity, entry)| [identity, digest(&entry.creation)]);
     let is_pending = TierStanding::of(image).awaits_manifest() && recovered_access(image).is_some();
     (!is_pending).then(|| recovered_access_record(Some(digests.collect())))
 }
 
-/// The records that bring `own` up to `newer`, additions first. `new_topics` are adopted along with them. If a resource
-/// without ACLs `is_open` to everyone, every ALLOW ACL protects a resource.
+/// Returns the records that update `own` to `newer`, additions first. `new_topics` are the topics adopted along with
+/// them. `is_open` means that a resource without ACLs is open to everyone, in which case every ALLOW ACL protects a
+/// resource.
 pub fn adopted_access(
     own: &ClusterImage,
     newer: &ClusterImage,
@@ -77,7 +79,8 @@ fn is_denial(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::AccessControl { acl, .. } if acl.rule.permission == Permission::Deny)
 }
 
-/// By the digest of the removal, which identifies an entry whatever its value is.
+/// Returns the entries of `image`, keyed by the digest of their removal record, which identifies an entry regardless of
+/// its value.
 fn entries(image: &ClusterImage) -> BTreeMap<u64, AccessEntry> {
     let acls = image.acls.iter().map(|(pattern, rule)| Acl { pattern: pattern.clone(), rule: rule.clone() });
     let marks = image.acls.memberships().filter(|it| image.acls.is_marked(it)).map(|it| it.mark());

@@ -1,15 +1,15 @@
-//! Reads an erasure back from the facts that the archive of completed jobs holds. Pure.
+//! Reconstructs an erasure job from the details stored in the archive of completed jobs. Pure.
 
 use ottla_admin::jobs::{JobAction, JobDetails, from_hex};
 use ottla_base::ids::KafkaUuid;
 use ottla_image::jobs::{Job, JobKind};
 
-/// The job in a record of the archive, if it erases records and can be read.
+/// Returns the job stored in an archive record, if it is an erasure job and can be parsed.
 pub fn erasure_in_record(value: &[u8]) -> Option<Job> {
     erasure_of(&serde_json::from_slice(value).ok()?)
 }
 
-/// The job that `facts` describe, if it erases records.
+/// Returns the job that `facts` describes, if it is an erasure job.
 pub fn erasure_of(facts: &JobDetails) -> Option<Job> {
     let kind = match facts.action {
         JobAction::Erase => JobKind::Erase,

@@ -1,4 +1,4 @@
-//! Several controllers, and brokers outside the quorum, in one process over a network in memory.
+//! Tests that run several controllers, plus brokers outside the quorum, in one process over an in-memory network.
 
 #![allow(clippy::disallowed_methods, reason = "a crash needs tasks that no Env owns")]
 

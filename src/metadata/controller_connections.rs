@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 
 use ottla_peer::{Address, Connector, Peer};
 
-/// The first byte of a message of the private API that is not the quorum's, and of its answer.
+/// The first byte of a private API request or response that is not a quorum message.
 pub const MESSAGE_MARK: u8 = b'B';
 
 /// A connection to the active controller, kept as long as the controller is the same.
@@ -22,8 +22,8 @@ impl ControllerConnection {
     }
 }
 
-/// The connections to the active controller. Heartbeats have their own: they must not wait behind other requests.
-/// Nor must resignations, and nothing waits behind a plan of the balancer.
+/// The connections to the active controller. Heartbeats and ISR resignations each have their own, because they must not
+/// wait behind other requests. Nothing waits behind a request for a balancing plan either.
 #[derive(Default)]
 pub struct ControllerConnections {
     pub heartbeats: ControllerConnection,

@@ -1,6 +1,6 @@
-//! The rules between a delay topic and its target. Pure.
+//! The rules that a delay topic and its target must satisfy. Pure.
 //!
-//! The controller applies them when a target is set. The leaders apply them again before they deliver, because the
+//! The controller checks them when a target is set. The leaders check them again before they deliver, because the
 //! target may be created or changed later.
 
 use crate::gate::capabilities::{flag, inherits_encryption};
@@ -15,7 +15,8 @@ use ottla_image::settings::{ResourceKind, SettingMap};
 const CHAIN_MAX: usize = 16;
 const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
-/// `target`, and the topics that its records are delivered to in turn. It has an end even if they form a cycle.
+/// Returns `target`, followed by the topics that its records are delivered to in turn. The list is finite even if they
+/// form a cycle.
 pub fn delay_chain(image: &ClusterImage, target: &str) -> Vec<String> {
     let next = |topic: &String| delay_target(&image.settings.of(ResourceKind::Topic, topic)).map(str::to_owned);
     Vec::from_iter(std::iter::successors(Some(target.to_owned()), next).take(CHAIN_MAX + 1))

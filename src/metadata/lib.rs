@@ -117,7 +117,7 @@ pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
 pub use recovery::{EPOCH_STRIDE, Recovery, SurvivingCopy, mixes_backups, recover_only_voter};
 pub use remote::protocol_name;
 
-/// The manifest of the tier, and the notes beside it.
+/// The tiered storage manifest and the controller notes related to it.
 pub mod tier {
     pub use ottla_image::tier::*;
     pub use ottla_image::tier_notes::{TierNote, TierStanding};

@@ -1,7 +1,7 @@
-//! The feature gate as any node sees it in its own metadata.
+//! Feature gate checks that any node can run against its own copy of the metadata.
 //!
-//! The active controller enforces the gate, unless it runs version 0.1. So a broker also checks a request before it
-//! sends it on.
+//! The active controller enforces the gate, unless it runs version 0.1. So a broker also checks a request before
+//! forwarding it.
 
 use std::collections::BTreeMap;
 

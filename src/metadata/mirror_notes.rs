@@ -1,5 +1,5 @@
-//! What the metadata says of mirrors, as JSON in settings of brokers whose names are no numbers: no request can name
-//! them, and every release keeps them in its snapshots. Pure.
+//! The mirroring state in the cluster metadata. It is stored as JSON notes in the settings of broker resources with
+//! non-numeric names, which no request can address and every release keeps in its snapshots. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,58 +25,59 @@ const FAILBACK: &str = "failback";
 /// Stands for every partition in [`MirroredTopic::failures`].
 pub const WHOLE_TOPIC: PartitionIndex = -1;
 
-/// One mirror.
+/// The definition of one mirror.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorDefinition {
     pub source: MirrorSource,
     pub cluster_id: String,
     pub started: Vec<TopicPatterns>,
-    /// What the last order to all topics said: a topic that is found later begins so.
+    /// The state set by the last request for all topics. A topic that is discovered later starts in this state.
     pub state: MirrorState,
     pub is_forced: bool,
 }
 
-/// A topic that is mirrored, or was. The note of a stopped one outlasts its deletion, so that it is not copied again.
+/// The state of a topic that is or was mirrored. After a cutover, this note survives the topic's deletion, so that the
+/// topic is not copied again.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirroredTopic {
     /// Empty once the mirror is deleted.
     pub mirror: String,
-    /// The topic's id here, and at the source; that is 0 if the source has none.
+    /// The topic's id on this cluster (`id`) and on the source (`source_id`, 0 if the source has no topic ids).
     pub id: u128,
     pub source_id: u128,
     pub state: MirrorState,
     pub is_forced: bool,
     pub failures: BTreeMap<PartitionIndex, MirrorFailure>,
-    /// The operator has accepted a loss for a log that ends here.
+    /// The partitions for which the operator has accepted data loss, with the log end offset that this applies to.
     pub accepted: BTreeMap<PartitionIndex, Offset>,
-    /// Every partition has what the source had then. Kept up only for compacted topics.
+    /// Every partition has all the records that the source had at this time. Maintained only for compacted topics.
     pub caught_up_ms: WallMillis,
-    /// By partition, once it is stopped.
+    /// The cutover point of each partition, once the topic has been cut over.
     pub stops: Vec<PartitionStop>,
-    /// The ends of the source that are beyond their stop.
+    /// The source's end offsets for the partitions in which it has records beyond the cutover point.
     pub late: BTreeMap<PartitionIndex, Offset>,
 }
 
-/// The last failback of a topic: it became a mirror of the cluster that had taken it over.
+/// The last failback of a topic, in which it became a mirror of the cluster that had taken it over.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failback {
-    /// Of the topic here.
+    /// The topic's id on this cluster.
     pub id: u128,
-    /// The first epoch of the source's own records in partition 0, which tells two failbacks apart.
+    /// The first epoch of the source's own records in partition 0, which distinguishes one failback from another.
     pub epoch: LeaderEpoch,
     pub phase: FailbackPhase,
-    /// Where the logs part, for each partition that is not truncated yet.
+    /// The offset at which the logs diverge, for each partition that has not been truncated yet.
     pub cuts: BTreeMap<PartitionIndex, Offset>,
 }
 
-/// Why a partition is not copied any further.
+/// Why mirroring of a partition has failed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorFailure {
     pub cure: MirrorCure,
-    /// Where the log ended.
+    /// The log end offset at the time of the failure.
     pub at: Offset,
     pub why: String,
 }
@@ -85,13 +86,13 @@ pub struct MirrorFailure {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MirrorCure {
     Retry,
-    /// The log is truncated, or starts anew, to go on where the source is.
+    /// The log is truncated or restarted empty, to continue from the source's position.
     AcceptLoss,
     /// The topic is replaced by an empty one.
     CopyAnew,
 }
 
-/// Where the copy of a partition ended.
+/// The cutover point of a partition, where mirroring ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PartitionStop {
     pub offset: Offset,
@@ -103,9 +104,9 @@ pub struct PartitionStop {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProducerIdSpace {
-    /// No id below this is given out any more.
+    /// No id below this is assigned any more.
     pub floor: ProducerId,
-    /// The ids below it that were given out. A mirrored log may know them as other producers.
+    /// The ids below `floor` that were assigned. A mirrored log may use them for other producers.
     pub given: Vec<Range<ProducerId>>,
 }
 
@@ -135,12 +136,12 @@ pub fn mirrors_without_secrets(image: &ClusterImage) -> impl Iterator<Item = Met
 }
 
 impl MirroredTopic {
-    /// The note under a name; its topic may have been deleted.
+    /// Returns the note stored under this topic name. The topic may have been deleted.
     pub fn named(image: &ClusterImage, name: &str) -> Option<MirroredTopic> {
         read(image, &format!("{TOPICS}{name}"))
     }
 
-    /// The note of this very topic.
+    /// Returns the note for this topic, if its topic id matches as well as its name.
     pub fn of(image: &ClusterImage, topic: &Topic) -> Option<MirroredTopic> {
         image.settings.with_prefix(ResourceKind::Broker, TOPICS).next()?;
         MirroredTopic::named(image, &topic.name).filter(|note| note.id == topic.id.0)
@@ -158,13 +159,13 @@ impl MirroredTopic {
         })
     }
 
-    /// The names whose notes differ from those in earlier settings.
+    /// Returns the names of the topics whose notes differ between `before` and `now`.
     pub fn changed(now: &Settings, before: &Settings) -> Vec<String> {
         let changed = now.changed_since(before, ResourceKind::Broker);
         changed.iter().filter_map(|resource| resource.strip_prefix(TOPICS)).map(str::to_owned).collect()
     }
 
-    /// True until the stop: only the mirror writes.
+    /// True until the cutover. Until then, only the mirror writes to the topic.
     pub fn is_closed(&self) -> bool {
         self.state != MirrorState::Stopped
     }
@@ -173,7 +174,7 @@ impl MirroredTopic {
         self.state == MirrorState::Stopping
     }
 
-    /// True if nothing is to be fetched: the topic is paused, or is stopped by force.
+    /// True if nothing should be fetched, because the topic is paused or its cutover is forced.
     pub fn is_halted(&self) -> bool {
         self.state == MirrorState::Paused || self.is_forced
     }
@@ -193,19 +194,20 @@ impl MirroredTopic {
 }
 
 impl Failback {
-    /// That of this very topic, also if it is over.
+    /// Returns the last failback of this topic, matched by topic id, even if it has finished.
     pub fn last(image: &ClusterImage, topic: &Topic) -> Option<Failback> {
         let settings = image.settings.of(ResourceKind::Broker, &format!("{TOPICS}{}", topic.name));
         serde_json::from_str(settings.get(FAILBACK)?).ok().filter(|it: &Failback| it.id == topic.id.0)
     }
 
-    /// The same while a partition has yet to be truncated. A forced stop ends it.
+    /// Returns the topic's last failback while a partition has yet to be truncated. A forced cutover ends it.
     pub fn running(image: &ClusterImage, topic: &Topic) -> Option<Failback> {
         let is_closed = || MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
         Failback::last(image, topic).filter(|it| !it.cuts.is_empty() && is_closed())
     }
 
-    /// True if the topic was stopped in the middle of one. Its log then has records that the other cluster lacks.
+    /// True if the topic was cut over in the middle of a failback. Its log then has records that the other cluster
+    /// lacks.
     pub fn was_abandoned(image: &ClusterImage, topic: &Topic) -> bool {
         Failback::last(image, topic).is_some_and(|it| !it.cuts.is_empty())
     }
@@ -230,7 +232,8 @@ impl ProducerIdSpace {
         read(image, PRODUCERS).unwrap_or_default()
     }
 
-    /// True if a mirrored log may have this producer. No counter reaches the upper half of the ids.
+    /// True if a mirrored log can safely contain this producer id. No id counter ever reaches the upper half of the id
+    /// range.
     pub fn is_clear_of(&self, mirrored: ProducerId) -> bool {
         mirrored < self.floor - ProducerIdSpace::DISTANCE / 2 || mirrored >= 1 << 62
     }
@@ -240,7 +243,7 @@ impl ProducerIdSpace {
     }
 }
 
-/// Says which ACLs and quotas a mirror has made, so that it deletes no others.
+/// Returns the ACLs and quotas that a mirror has created, so that it deletes no others.
 pub fn mirrored_copies(image: &ClusterImage, mirror: &str) -> Vec<String> {
     read(image, &format!("{COPIES}{mirror}")).unwrap_or_default()
 }

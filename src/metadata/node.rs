@@ -1,7 +1,7 @@
-//! The metadata of one node: its part in the quorum, its controller if it has one, and the newest image.
+//! One node's metadata subsystem: its role in the quorum, its controller if it has one, and the newest image.
 //!
-//! Invariants: reading never waits: an image is an immutable value. Every change goes through raft, with one voter as
-//! with many. What has been answered survives a crash, because the quorum syncs before it answers.
+//! Invariants: reads never wait, because an image is an immutable value. Every change goes through Raft, even with a
+//! single voter. An acknowledged change survives a crash, because the quorum syncs before it responds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ use ottla_image::{ActiveController, ClusterImage};
 use ottla_peer::{Address, Connector};
 use ottla_security::listeners::OutgoingSecurity;
 
-/// What a broker says of itself when it registers, without its id.
+/// The information that a broker provides when it registers, without its id.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerProfile {
     pub rack: Option<String>,
@@ -50,36 +50,37 @@ pub struct BrokerProfile {
     pub features: BTreeMap<String, (i16, i16)>,
     /// The ids of its log directories.
     pub log_dirs: Vec<KafkaUuid>,
-    /// The epoch of its earlier incarnation, if every directory still has what it had then; else -1.
+    /// The epoch of the broker's previous incarnation if every directory still has all the data that it had then,
+    /// otherwise -1.
     pub previous_epoch: i64,
-    /// The id of this process; `None`: one is drawn.
+    /// The incarnation id of this process. If `None`, a random one is generated.
     pub incarnation: Option<KafkaUuid>,
 }
 
-/// What the metadata of a node is started with.
+/// The options for starting a node's metadata subsystem.
 pub struct MetadataOptions {
     /// The store of the metadata directory.
     pub store: Arc<dyn MetaStore>,
     pub node: BrokerId,
     /// The id of the metadata directory.
     pub directory: KafkaUuid,
-    /// The cluster this node must belong to; a new cluster without one draws its own.
+    /// The cluster that this node must belong to. If it is not set, a new cluster generates a random id.
     pub cluster_id: Option<ClusterId>,
     pub broker: BrokerProfile,
     pub quorum: QuorumSettings,
-    /// Levels a new cluster finalizes.
+    /// The feature levels that a new cluster finalizes.
     pub bootstrap_features: Vec<(String, i16)>,
-    /// Cluster-wide broker settings that a new cluster writes down.
+    /// The cluster-wide broker settings that a new cluster stores.
     pub bootstrap_settings: SettingMap,
     pub rules: Rules,
     /// How this node connects to controllers.
     pub security: OutgoingSecurity,
-    /// The log is replaced by a snapshot when it is heavier than this, and than the last snapshot:
-    /// [`SNAPSHOT_LOG_BYTES`] unless a test wants snapshots.
+    /// The log is replaced by a snapshot when it is larger than both this value and the last snapshot. It is
+    /// [`SNAPSHOT_LOG_BYTES`], except in tests that want snapshots.
     pub snapshot_log_bytes: u64,
 }
 
-/// Keeps the replay at a start below a few milliseconds.
+/// The default log size that triggers a snapshot. It keeps replay at startup below a few milliseconds.
 pub const SNAPSHOT_LOG_BYTES: u64 = 1 << 20;
 
 /// The metadata of the cluster, as this node knows it. Cheap to clone.
@@ -91,23 +92,23 @@ pub struct Metadata {
     pub(super) published: Arc<Published>,
     pub(super) role: NodeRole,
     ended: watch::Receiver<Option<String>>,
-    /// What this broker says of itself when it registers.
+    /// The information that this broker provides when it registers.
     pub(super) registration: Arc<Registration>,
-    /// The cluster that this node was told to belong to.
+    /// The cluster that this node was configured to belong to.
     cluster_id: ClusterId,
     pub(super) connections: Arc<ControllerConnections>,
-    /// When the last heartbeat that was answered was sent, and whether the answer was that this broker is fenced.
+    /// When the last heartbeat that got a response was sent, and whether the response said that this broker is fenced.
     pub(super) last_heartbeat: Arc<Mutex<Option<(Instant, bool)>>>,
 }
 
-/// What a node is for the metadata quorum (`process.roles`).
+/// A node's role in the metadata quorum (`process.roles`).
 #[expect(clippy::large_enum_variant, reason = "there are a few handles of one node, mostly of the large kind")]
 #[derive(Clone)]
 pub(super) enum NodeRole {
     Controller {
         quorum: RaftNode,
         tasks: ControllerTasks,
-        /// The listener at which every controller is found.
+        /// The name of the listener on which every controller is reached.
         listener: Option<String>,
     },
     /// A broker that only follows the metadata.
@@ -115,10 +116,10 @@ pub(super) enum NodeRole {
 }
 
 impl Metadata {
-    /// Starts this node's part in the metadata. A controller that is all of the quorum is active when this returns.
-    /// Otherwise this returns before anything is known: controllers find each other while their listeners serve
-    /// [`Metadata::peer_message`]. The caller registers the broker ([`Metadata::register_broker`]) and keeps it alive
-    /// ([`Metadata::heartbeat`]).
+    /// Starts this node's metadata subsystem. A controller that is the only voter is active when this returns.
+    /// Otherwise this returns before any metadata is known, and the controllers find each other once their listeners
+    /// serve [`Metadata::peer_message`]. The caller registers the broker ([`Metadata::register_broker`]) and keeps its
+    /// session alive ([`Metadata::heartbeat`]).
     pub async fn start(env: &Env, options: MetadataOptions) -> Result<Metadata, StartError> {
         let BrokerProfile { rack, endpoints, features, log_dirs, previous_epoch, incarnation } = options.broker.clone();
         let incarnation = incarnation.unwrap_or_else(|| env.random_uuid());
@@ -188,10 +189,10 @@ impl Metadata {
             )));
         }
         let cluster_id = if wanted.is_none() { env.random_uuid().into() } else { wanted };
-        // Not that of the broker, which the next process may use again.
+        // Do not use the broker's incarnation id, which the next process may reuse.
         let identity = ActiveController { node, directory, incarnation: env.random_uuid() };
         let mut features = options.bootstrap_features;
-        // Voters that are a setting are those of version 0.
+        // A quorum with statically configured voters is at `kraft.version` 0.
         features.retain(|(name, _)| is_dynamic || name != KRAFT_VERSION);
         let bootstrap = bootstrap(cluster_id.clone(), formatted, features, options.bootstrap_settings);
         let settings = Arc::new(options.rules.controller.clone());
@@ -224,7 +225,7 @@ impl Metadata {
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })
     }
 
-    /// What this broker says of itself when it registers.
+    /// Returns the information that this broker provides when it registers.
     pub fn registration(&self) -> &Registration {
         &self.registration
     }
@@ -239,17 +240,17 @@ impl Metadata {
         self.published.image()
     }
 
-    /// Changes with every newer image; images in between may be skipped.
+    /// Returns a receiver that is notified of every newer image. Intermediate images may be skipped.
     pub fn watch(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.published.watch()
     }
 
-    /// Heartbeats of brokers that this controller did not answer in time, since its start.
+    /// Returns the number of broker heartbeats that timed out on this controller since startup.
     pub fn timed_out_heartbeats(&self) -> u64 {
         self.sessions().timed_out()
     }
 
-    /// The sessions of brokers; none if this node is no controller.
+    /// Returns the broker sessions, which are empty if this node is not a controller.
     pub(super) fn sessions(&self) -> Sessions {
         match &self.role {
             NodeRole::Controller { tasks, .. } => tasks.sessions.clone(),
@@ -262,8 +263,8 @@ impl Metadata {
         matches!(&self.role, NodeRole::Controller { tasks, .. } if tasks.requests.is_active())
     }
 
-    /// Changes when this node becomes the active controller, with its controller epoch, and when it no longer is.
-    /// `None` if this node is no controller.
+    /// Returns a receiver that holds the controller epoch while this node is the active controller, and is notified
+    /// when that changes. `None` if this node is not a controller.
     pub fn watch_active(&self) -> Option<watch::Receiver<Option<i32>>> {
         match &self.role {
             NodeRole::Controller { tasks, .. } => Some(tasks.requests.active.clone()),
@@ -280,8 +281,8 @@ impl Metadata {
         Some((id, address?))
     }
 
-    /// Answers a message of the private API ([`ottla_wire::PRIVATE_API`]). `NOT_CONTROLLER` if this node is no
-    /// controller.
+    /// Handles a message of the private API ([`ottla_wire::PRIVATE_API`]). Returns `NOT_CONTROLLER` if this node is not
+    /// a controller.
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {
             _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.handle_private_request(&body).await),
@@ -295,7 +296,7 @@ impl Metadata {
         self.image().brokers.by_id(self.registration.id).map_or(-1, |broker| broker.epoch)
     }
 
-    /// The id that this process registers its broker under.
+    /// The incarnation id under which this process registers its broker.
     pub fn incarnation(&self) -> KafkaUuid {
         self.registration.incarnation
     }
@@ -306,7 +307,7 @@ impl Metadata {
         if known.is_none() { self.cluster_id.clone() } else { known }
     }
 
-    /// Waits until this node can no longer take part in the quorum, and says why. The process must end then.
+    /// Waits until this node can no longer take part in the quorum, and returns the reason. The process must then exit.
     pub async fn ended(&self) -> String {
         let mut ended = self.ended.clone();
         match ended.wait_for(Option::is_some).await {
@@ -315,7 +316,7 @@ impl Metadata {
         }
     }
 
-    /// Ends in good order; [`Metadata::ended`] returns.
+    /// Shuts down gracefully, which makes [`Metadata::ended`] return.
     pub async fn shutdown(&self) {
         match &self.role {
             NodeRole::Controller { quorum, .. } => {
@@ -338,7 +339,7 @@ pub fn active_policies(metadata: &Metadata) -> Option<Arc<ActivePolicies>> {
     metadata.published.policies.active(&metadata.image())
 }
 
-/// The first records of a new cluster. Those that the directory was formatted with take the place of `features`.
+/// Returns the first records of a new cluster. If the directory was formatted with records, they replace `features`.
 fn bootstrap(
     cluster_id: ClusterId,
     formatted: Option<Vec<MetadataRecord>>,
@@ -365,7 +366,7 @@ async fn active(tasks: &ControllerTasks, ended: watch::Receiver<Option<String>>)
     Ok(())
 }
 
-/// Runs the controller. What is returned has a value when it has ended, even if it panicked.
+/// Runs the controller. The returned receiver gets the exit reason when the controller stops, even if it panicked.
 fn supervise(env: &Env, controller: Controller) -> watch::Receiver<Option<String>> {
     let (tell, ended) = watch::channel(None);
     let run = env.spawn(controller.run());

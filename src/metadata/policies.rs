@@ -14,7 +14,7 @@ use ottla_config::{Config, Sources};
 use ottla_image::ClusterImage;
 use ottla_image::settings::{ResourceKind, SettingMap};
 
-/// A message quotes values that users have chosen, and must still fit into a response.
+/// The maximum length of an error message. A message quotes user-supplied values, and must still fit into a response.
 const MESSAGE_CHARS_MAX: usize = 2000;
 
 /// Parses the policies again only when the dynamic broker settings have changed.
@@ -82,8 +82,8 @@ impl ActivePolicies {
         )))
     }
 
-    /// Rejects a change that makes a topic worse. The outlines have the topic's own settings; a new topic has no
-    /// `before`.
+    /// Rejects a change that introduces or worsens a policy violation. The outlines hold the topic's own settings; a
+    /// new topic has no `before`.
     pub(crate) fn check_change(
         &self,
         topic: &str,
@@ -111,7 +111,7 @@ pub(crate) fn policy_violation(message: &str) -> ApiError {
     ApiError::new(ErrorCode::PolicyViolation, shortened(message))
 }
 
-/// The message, cut off if it is too long for a response.
+/// Returns the message, truncated if it is too long for a response.
 pub(crate) fn shortened(message: &str) -> String {
     match message.char_indices().nth(MESSAGE_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &message[..end]),

@@ -1,8 +1,8 @@
-//! Requests of a broker to the active controller that Kafka has no API for: those of the balancer, of mirrors, of
-//! jobs, of the tier and of faulty disks. They are a call in this process, or a message of the private API.
+//! Requests from a broker to the active controller that Kafka has no API for: those for balancing, mirrors, jobs,
+//! tiered storage and faulty disks. Each is either an in-process call or a message of the private API.
 //!
-//! A message and its answer are [`MESSAGE_MARK`] and JSON. A controller of an older release takes the mark for an
-//! unknown version of the quorum's messages, and refuses it.
+//! A request and its response each consist of [`MESSAGE_MARK`] followed by JSON. A controller on an older release reads
+//! the mark as an unknown version of the quorum's messages, and rejects the request.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ use ottla_base::ids::{BrokerId, Offset};
 use ottla_wire::PRIVATE_API;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// Producers wait for a resignation, so a connection that has lost one is replaced sooner.
+/// The timeout for ISR resignations. Producers wait for them, so a connection that has lost one is replaced sooner.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize, Deserialize)]
@@ -64,11 +64,11 @@ impl PrivateRequest {
 enum PrivateResponse {
     Noted,
     Report(Box<BalancingReport>),
-    /// With the end of the metadata log after the change.
+    /// The outcome, and the end of the metadata log after the change.
     Mirror(MirrorOutcome, Offset),
     /// The id of the job, and the end of the metadata log after the change.
     Order(u32, Offset),
-    /// Which parts of the change were taken, and the end of the metadata log after it.
+    /// Which parts of the change were accepted, and the end of the metadata log after it.
     Tier(Vec<bool>, Offset),
     /// Which replicas are out of their ISR, and the end of the metadata log after the change.
     Resigned(Vec<bool>, Offset),
@@ -77,19 +77,20 @@ enum PrivateResponse {
 }
 
 impl Metadata {
-    /// Lets this node's controller drain and balance by these settings, whenever it is active.
+    /// Sets the source of the settings that this node's controller uses for draining and balancing whenever it is
+    /// active.
     pub fn balance_by(&self, policy: impl Fn() -> BalancePolicy + Send + Sync + 'static) {
         if let NodeRole::Controller { tasks, .. } = &self.role {
             tasks.balancer.policy.get_or_init(|| Box::new(policy));
         }
     }
 
-    /// Tells the active controller how full this broker is.
+    /// Reports this broker's disk usage to the active controller.
     pub async fn report_usage(&self, usage: BrokerUsage) -> Result<(), ApiError> {
         self.send_privately(PrivateRequest::Usage { broker: self.registration.id.0, usage }).await.map(drop)
     }
 
-    /// The plan of the active controller, and its progress.
+    /// Returns the active controller's balancing plan and its progress.
     pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
         match self.send_privately(PrivateRequest::AdminRequest(request)).await {
@@ -110,8 +111,8 @@ impl Metadata {
         self.receive_until(end).await.map(|()| outcome)
     }
 
-    /// Changes the manifest of the tier; for each part of the change, whether it was taken. Returns once this broker's
-    /// image has it.
+    /// Changes the tiered storage manifest, and returns whether each part of the change was accepted. Returns once this
+    /// broker's image has the change.
     pub async fn change_tier(&self, change: TierChange) -> Result<Vec<bool>, ApiError> {
         let response = self.send_privately(PrivateRequest::Tier(change)).await?;
         let PrivateResponse::Tier(taken, end) = response else { return Err(other_release()) };
@@ -125,7 +126,7 @@ impl Metadata {
         }
     }
 
-    /// Gives a job; its id. Returns once this broker's image has it.
+    /// Submits a job and returns its id once this broker's image has the job.
     pub async fn give_order(&self, job: NewJob) -> Result<u32, ApiError> {
         self.change_jobs(JobRequest::Give(job)).await
     }
@@ -135,7 +136,7 @@ impl Metadata {
         self.change_jobs(JobRequest::Report { id, node: Some(self.registration.id), work }).await.map(drop)
     }
 
-    /// The same for the tier.
+    /// Reports that tiered storage has done its part of a job. Returns once this node's image has the report.
     pub async fn report_order_of_tier(&self, id: u32, work: JobWork) -> Result<(), ApiError> {
         self.change_jobs(JobRequest::Report { id, node: None, work }).await.map(drop)
     }
@@ -163,7 +164,7 @@ impl Metadata {
         }
     }
 
-    /// Answers a message that begins with the mark.
+    /// Handles a private API message that starts with `MESSAGE_MARK`.
     pub(crate) fn handle_private_request<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
         Box::pin(async move {
             let response = match decode(body) {
@@ -250,7 +251,7 @@ pub async fn change_manifest(metadata: &Metadata, change: ManifestChange) -> Res
     metadata.change_privately(PrivateRequest::Manifest(change)).await
 }
 
-/// Takes the jobs up to this id, which the archive topic has, out of the image.
+/// Removes the jobs up to this id, which are in the archive topic, from the image.
 pub async fn archive_jobs(metadata: &Metadata, up_to: u32) -> Result<(), ApiError> {
     metadata.change_privately(PrivateRequest::ArchiveOrders(up_to)).await
 }

@@ -1,9 +1,9 @@
-//! The metadata image of a cluster that has gone back in time: by `ottla recover`, `ottla restore-cluster`, or the
-//! start of a single voter from a backup. One surviving controller replaces the quorum.
+//! Builds the metadata image of a cluster that is rolled back to an earlier state: by `ottla recover`, by
+//! `ottla restore-cluster`, or by starting a single voter from a backup. One surviving controller replaces the quorum.
 //!
 //! The lost voters may have committed more than the survivor has. Invariants: every epoch, metadata offset and counter
-//! of the [state table](crate::state_table) continues above whatever they can have used; every broker is fenced; no
-//! replica is elected that was not in sync, unless the survivor leaves the cluster.
+//! in the [state table](crate::state_table) continues above any value that they can have used; every broker is fenced;
+//! no replica is elected that was not in sync, unless the survivor leaves the cluster.
 
 use std::io;
 
@@ -27,7 +27,7 @@ use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, later_records, replay
 
 /// A recovery raises every epoch by at least this much.
 pub const EPOCH_STRIDE: i32 = 1_000_000;
-/// The same for metadata offsets and producer IDs.
+/// A recovery raises metadata offsets and producer IDs by at least this much.
 const ID_STRIDE: i64 = 1 << 40;
 
 /// Counters also rise with the time since the previous recovery, or else since this moment (2026-01-01), so that a
@@ -36,10 +36,10 @@ const CLOCK_START_MS: WallMillis = 1_767_225_600_000;
 /// About eight years, so that a wrong clock does not use up the epochs.
 const ELAPSED_MS_MAX: i64 = 1 << 38;
 
-/// One recovery.
+/// The parameters of one recovery.
 pub struct Recovery {
     pub node: BrokerId,
-    /// The ids of the survivor's data directories; none if it is no broker.
+    /// The ids of the survivor's data directories; empty if it is not a broker.
     pub directories: Vec<KafkaUuid>,
     /// The level of `kraft.version` that fits the survivor's settings.
     pub kraft_version: i16,
@@ -49,7 +49,7 @@ pub struct Recovery {
     pub now_ms: WallMillis,
 }
 
-/// What the survivor has of a partition.
+/// The state of the survivor's replica of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SurvivingCopy {
     /// Its replica was in sync, or eligible to lead.
@@ -60,7 +60,7 @@ pub enum SurvivingCopy {
 }
 
 impl Recovery {
-    /// What the survivor has of a partition.
+    /// Returns the state of the survivor's replica of a partition.
     pub fn copy_of(&self, partition: &PartitionRegistration) -> SurvivingCopy {
         let home = partition.directory(self.node);
         let is_unknown = [directory::UNASSIGNED, directory::MIGRATING].contains(&home);
@@ -90,7 +90,8 @@ impl Recovery {
         next.map(|next| next.max(seconds)).ok_or_else(|| format!("cannot increase epoch {epoch}: it would overflow"))
     }
 
-    /// The clock alone would not do for a counter that an earlier recovery has raised above it.
+    /// Returns the time since the previous recovery. The clock alone would not be enough for a counter that an earlier
+    /// recovery has raised above it.
     fn elapsed_ms(&self, before: &ClusterImage) -> i64 {
         self.now_ms.saturating_sub(recovered_ms(before).unwrap_or(CLOCK_START_MS)).clamp(0, ELAPSED_MS_MAX)
     }
@@ -172,7 +173,8 @@ impl Recovery {
         records
     }
 
-    /// A node that leaves is no relation of its cluster, whose voters would otherwise take themselves for superseded.
+    /// Returns the history after the recovery. A node that leaves starts an unrelated history, or the voters of its old
+    /// cluster would consider themselves superseded.
     fn history(&self, before: &ClusterImage) -> History {
         let mut history = match History::of(before).filter(|_| !self.is_alone) {
             Some(history) => history,
@@ -182,7 +184,8 @@ impl Recovery {
         history
     }
 
-    /// A partition without a leader. The first broker that returns with an eligible replica is elected.
+    /// Returns the partition with its leader removed. The first broker that returns with an eligible replica is
+    /// elected.
     fn partition(
         &self,
         mut partition: PartitionRegistration,

@@ -1,7 +1,8 @@
-//! Requests of this broker to the active controller on any node: a call in this process, or Kafka's own request.
+//! Requests from this broker to the active controller on any node, made as an in-process call or as the corresponding
+//! Kafka request.
 //!
-//! Invariants: a request ends with its deadline; none is repeated here. `NOT_CONTROLLER`: it had no effect, try again.
-//! `REQUEST_TIMED_OUT`: it may have an effect.
+//! Invariants: every request is bounded by its deadline, and none is retried here. `NOT_CONTROLLER` means that it had
+//! no effect and can be retried. `REQUEST_TIMED_OUT` means that it may have taken effect.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,10 +34,10 @@ use ottla_image::brokers::Endpoint;
 use ottla_peer::PeerFailed;
 use ottla_wire::bridge;
 
-/// The longest that a controller may take to answer.
+/// The maximum time that a controller may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Security protocols by Kafka's numbers (`SecurityProtocol`).
+/// The security protocols, indexed by Kafka's ids (`SecurityProtocol`).
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// The Kafka name of a security protocol; `None` for a number that Kafka does not have.
@@ -49,7 +50,8 @@ fn protocol_number(name: &str) -> i16 {
 }
 
 impl Metadata {
-    /// Registers a broker; its epoch. `DUPLICATE_BROKER_REGISTRATION` while an earlier incarnation has a session.
+    /// Registers a broker and returns its epoch. Fails with `DUPLICATE_BROKER_REGISTRATION` while an earlier
+    /// incarnation has a session.
     pub async fn register_broker(&self, registration: Registration) -> Result<i64, ApiError> {
         if let Ok(tasks) = self.active_tasks() {
             return tasks.register(registration, None, true).await;
@@ -71,8 +73,8 @@ impl Metadata {
         response
     }
 
-    /// True if others may lead the partitions that this broker believes to lead: it is fenced, or no controller has
-    /// answered it for as long as a session lasts.
+    /// True if other brokers may have taken over the partitions that this broker believes it leads: it is fenced, or no
+    /// controller has responded to it for a whole session timeout.
     pub fn may_be_replaced(&self, session: Duration) -> bool {
         let last = *self.last_heartbeat.lock();
         last.is_some_and(|(sent, fenced)| fenced || self.env.now() > sent + session)
@@ -101,7 +103,7 @@ impl Metadata {
         })
     }
 
-    /// Proposes ISRs of partitions that this broker leads; answers in the order of `changes`.
+    /// Proposes ISRs for partitions that this broker leads. The results are in the order of `changes`.
     pub async fn alter_partitions(&self, changes: Vec<AlterPartition>) -> Result<Vec<Altered>, ApiError> {
         let sender = self.registration.id;
         let epoch = self.broker_epoch();
@@ -126,7 +128,7 @@ impl Metadata {
         Ok(changes.iter().map(reply).collect())
     }
 
-    /// Reports the directories of this broker's replicas; answers in the order of `assignments`.
+    /// Reports the directories of this broker's replicas. The results are in the order of `assignments`.
     pub async fn assign_directories(
         &self,
         assignments: Vec<DirectoryAssignment>,
@@ -176,8 +178,8 @@ impl Metadata {
         }
     }
 
-    /// Creates topics that this broker needs itself, as far as `quota` goes; answers in the order of `topics`. Returns
-    /// once this broker's image has those that were created.
+    /// Creates topics that this broker needs itself, within `quota`. The results are in the order of `topics`. Returns
+    /// once this broker's image has the topics that were created.
     pub async fn create_own_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -224,8 +226,8 @@ impl Metadata {
         let _ = self.env.timeout(TIMEOUT, seen).await;
     }
 
-    /// Sends a request to the active controller. It ends early when another controller becomes active, because the
-    /// answer of the first may never come.
+    /// Sends a request to the active controller. It fails early when another controller becomes active, because the
+    /// first may never respond.
     async fn call<Q: Request>(
         &self,
         connection: &ControllerConnection,
@@ -284,7 +286,7 @@ fn registration_request(registration: &Registration, cluster_id: &str) -> Broker
         .with_previous_broker_epoch(registration.previous_epoch)
 }
 
-/// The proposals, those of one topic together.
+/// Groups the ISR proposals by topic.
 fn proposals(changes: &[AlterPartition]) -> Vec<alter_partition_request::TopicData> {
     let mut topics: BTreeMap<TopicId, Vec<alter_partition_request::PartitionData>> = BTreeMap::new();
     for change in changes {
@@ -319,7 +321,7 @@ fn altered(partition: &alter_partition_response::PartitionData) -> Altered {
     })
 }
 
-/// The assignments, those of one directory and topic together.
+/// Groups the assignments by directory and topic.
 fn by_directory(assignments: &[DirectoryAssignment]) -> Vec<assign_replicas_to_dirs_request::DirectoryData> {
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
     let mut directories: BTreeMap<KafkaUuid, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();

@@ -43,7 +43,7 @@ impl Metadata {
         }
     }
 
-    /// Creates topics as far as `quota` goes. With `validate` it only says what would happen.
+    /// Creates topics within `quota`. With `validate`, it only reports what would happen.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -54,37 +54,37 @@ impl Metadata {
         self.request(CreateTopics { topics, seed: self.env.random_u64(), validate, quota }).await
     }
 
-    /// Deletes topics as far as `quota` goes.
+    /// Deletes topics within `quota`.
     pub async fn delete_topics(&self, ids: Vec<TopicId>, quota: MutationQuota) -> PerItem<()> {
         self.request(DeleteTopics { ids, quota }).await
     }
 
-    /// Adds partitions to topics as far as `quota` goes.
+    /// Adds partitions to topics within `quota`.
     pub async fn create_partitions(&self, growths: Vec<Growth>, validate: bool, quota: MutationQuota) -> PerItem<()> {
         self.request(CreatePartitions { growths, seed: self.env.random_u64(), validate, quota }).await
     }
 
-    /// Alters settings, each resource completely or not at all.
+    /// Alters settings, atomically for each resource.
     pub async fn alter_configs(&self, alterations: Vec<SettingAlteration>, validate: bool) -> PerItem<()> {
         self.request(AlterConfigs { alterations, validate }).await
     }
 
-    /// Alters client quotas, each entity completely or not at all.
+    /// Alters client quotas, atomically for each entity.
     pub async fn alter_client_quotas(&self, alterations: Vec<QuotaAlteration>, validate: bool) -> PerItem<()> {
         self.request(AlterClientQuotas { alterations, validate }).await
     }
 
-    /// Creates ACLs; one that exists already is no error.
+    /// Creates ACLs. It is not an error if one already exists.
     pub async fn create_acls(&self, acls: Vec<Acl>) -> PerItem<()> {
         self.request(CreateAcls { acls }).await
     }
 
-    /// Deletes the ACLs that filters find, and says for each filter which.
+    /// Deletes the ACLs that match the filters, and returns the matches of each filter.
     pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> Result<DeletedAcls, ApiError> {
         self.request(DeleteAcls { filters }).await?
     }
 
-    /// Sets and removes SCRAM credentials; an outcome for each user, by name.
+    /// Sets and removes SCRAM credentials, and returns the outcome for each user by name.
     pub async fn alter_scram_credentials(
         &self,
         alterations: ScramAlterations,
@@ -92,7 +92,7 @@ impl Metadata {
         self.request(alterations).await
     }
 
-    /// Issues a delegation token, which counts for `lifetime_ms` at most; its id, and the token.
+    /// Issues a delegation token that is valid for at most `lifetime_ms`, and returns its id and the token.
     pub async fn create_delegation_token(
         &self,
         owner: String,
@@ -106,7 +106,8 @@ impl Metadata {
         Ok((id, self.request(request).await??))
     }
 
-    /// Changes when a delegation token expires, for `requester`; that time, in milliseconds since 1970.
+    /// Changes a delegation token's expiry time on behalf of `requester`, and returns the new time in milliseconds
+    /// since 1970.
     pub async fn change_delegation_token(
         &self,
         id: String,
@@ -136,18 +137,19 @@ impl Metadata {
         self.request(ReassignPartitions { reassignments, factor_may_change }).await
     }
 
-    /// Takes a broker out of the cluster. This broker, which is alive, is back at once under a new epoch.
+    /// Removes a broker from the cluster. If it is this broker, which is alive, it registers again immediately under a
+    /// new epoch.
     pub async fn unregister_broker(&self, id: BrokerId) -> Result<(), ApiError> {
         let returning = (id == self.registration.id).then(|| (*self.registration).clone());
         self.request(UnregisterBroker { id, returning }).await?
     }
 
-    /// A connection on which heartbeats come keeps this: dropping it notes that the connection has closed.
+    /// Returns a guard for a connection that carries heartbeats. Dropping it records that the connection has closed.
     pub fn heartbeat_connection(&self, connection: u64) -> HeartbeatConnection {
         self.sessions().watch_connection(connection)
     }
 
-    /// Registers a broker as the active controller; the broker epoch.
+    /// Registers a broker as the active controller, and returns the broker epoch.
     pub async fn on_registration(
         &self,
         registration: Registration,
@@ -156,7 +158,8 @@ impl Metadata {
         self.active_tasks()?.register(registration, cluster_id, false).await
     }
 
-    /// Answers a heartbeat as the active controller; `connection` is the one that it came on, if not in this process.
+    /// Handles a heartbeat as the active controller. `connection` is the connection that it arrived on, or `None` for
+    /// the broker in this process.
     pub async fn on_heartbeat(
         &self,
         heartbeat: Heartbeat,
@@ -165,7 +168,7 @@ impl Metadata {
         self.active_tasks()?.heartbeat(heartbeat, connection).await
     }
 
-    /// Changes ISRs as the active controller; answers in the order of `changes`.
+    /// Changes ISRs as the active controller. The results are in the order of `changes`.
     pub async fn on_alter_partitions(
         &self,
         sender: BrokerId,
@@ -175,7 +178,7 @@ impl Metadata {
         self.active_tasks()?.requests.request(AlterPartitions { sender, epoch, changes }).await?
     }
 
-    /// Notes where replicas are as the active controller; answers in the order of `assignments`.
+    /// Records the directories of replicas as the active controller. The results are in the order of `assignments`.
     pub async fn on_assign_directories(
         &self,
         broker: BrokerId,

@@ -1,4 +1,5 @@
-//! What a broker with a faulty disk needs of the metadata. These are not methods, because [`Metadata`] is exported.
+//! The metadata operations that a broker with a faulty disk needs. They are free functions rather than methods, because
+//! [`Metadata`] is exported.
 
 use std::time::Duration;
 

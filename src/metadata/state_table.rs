@@ -12,7 +12,7 @@ use ottla_security::roles::{RoleMembership, role_of};
 
 use Fate::{Absent, Advanced, Carried, Lost, Partial};
 
-/// A way back in time, or across to another cluster.
+/// A way to roll a cluster back to an earlier state, or to migrate it to another cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecoveryPath {
     Restore,
@@ -104,7 +104,7 @@ impl RecoveryPath {
         ROWS.iter().map(|(kind, ..)| *kind).filter(move |kind| kind.fate(self) == fate)
     }
 
-    /// The sentence with which a command reports what it loses; `None` if it loses nothing.
+    /// Returns the message with which a command reports the state that it loses; `None` if it loses nothing.
     pub fn losses(self) -> Option<String> {
         let lost = ROWS.iter().filter_map(|(kind, name, _)| match kind.fate(self) {
             Lost => Some(*name),
@@ -166,7 +166,7 @@ impl StateKind {
         }
     }
 
-    /// Internal state is stored as settings of brokers whose names are not numbers.
+    /// Classifies a setting. Internal state is stored as settings of broker resources with non-numeric names.
     fn of_setting(kind: ResourceKind, name: &str, key: &str) -> StateKind {
         match kind {
             ResourceKind::Topic => StateKind::Topics,

@@ -1,4 +1,4 @@
-//! The metadata of one node on a store in memory, with a clock that only moves when no task has anything to do.
+//! Tests one node's metadata on an in-memory store, with a clock that advances only when all tasks are idle.
 
 #![allow(clippy::disallowed_methods, reason = "a crash needs tasks that no Env owns")]
 

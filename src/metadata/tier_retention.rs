@@ -1,9 +1,10 @@
-//! The retention that tiered topics inherit. It belongs to the cluster, because every broker deletes from the bucket,
+//! The default retention that tiered topics inherit. It is cluster-wide, because every broker deletes from the bucket,
 //! and because a cluster can be restored without its configuration files. Pure.
 //!
-//! Each broker with a tier declares its static default when it registers, and the controller records the result.
+//! Each broker with tiered storage declares its static default when it registers, and the controller records the
+//! result.
 //!
-//! Invariant: the recorded default is shortened only when a broker declares another value than it did before. A new
+//! Invariant: the recorded default is shortened only when a broker declares a different value than it did before. A new
 //! broker, a removed broker and a recovery never shorten it.
 
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub enum RetentionLimit {
     Size,
 }
 
-/// The cluster's default for each limit; `None` while brokers of an earlier version keep it from being known.
+/// The cluster's default for each limit. `None` while it is unknown because some brokers run an earlier version.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct TieredRetention([Option<i64>; 2]);
 
@@ -175,8 +176,8 @@ pub fn declarations(config: &Config) -> impl Iterator<Item = (String, (i16, i16)
     })
 }
 
-/// The record that keeps tiered records indefinitely, if an earlier version wrote the restore point `image` and neither
-/// the point nor the new `config` says how long its topics kept them.
+/// Returns the record that retains tiered records indefinitely, if an earlier version wrote the restore point `image`
+/// and neither the restore point nor the new `config` specifies their retention.
 pub fn keep_if_unknown(image: &ClusterImage, config: &Config) -> Option<MetadataRecord> {
     let limit = RetentionLimit::Time;
     let mut topics = image.settings.with_prefix(ResourceKind::Topic, "");

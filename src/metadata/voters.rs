@@ -1,4 +1,4 @@
-//! The voters of the quorum as operators and other controllers see and change them (KIP-853).
+//! The API with which operators and other controllers describe and change the quorum's voters (KIP-853).
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use ottla_base::version::OTTLA_VERSION;
 use ottla_image::features::KRAFT_VERSION;
 use ottla_peer::Peer;
 
-/// How long a new voter may take to say what it supports.
+/// How long a new voter may take to report its supported features.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Metadata {
-    /// Refuses a request that names another cluster.
+    /// Rejects a request that names another cluster.
     pub fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), ApiError> {
         let ours = self.image().cluster_id.to_string();
         match cluster_id {
@@ -29,8 +29,7 @@ impl Metadata {
         }
     }
 
-    /// The controllers that vote, and where they listen, as far as this controller knows; none if this node is no
-    /// controller.
+    /// Returns the voters and their endpoints, as far as this controller knows. Empty if this node is not a controller.
     pub fn controllers(&self) -> Vec<(BrokerId, Vec<MemberEndpoint>)> {
         match &self.role {
             NodeRole::Controller { quorum, .. } => quorum.controllers(),
@@ -46,8 +45,8 @@ impl Metadata {
         }
     }
 
-    /// Adds a voter that is reachable, has the whole log and supports the features of the quorum. Returns once that is
-    /// committed or, without `until_committed`, once nothing can refuse it any more.
+    /// Adds a voter that is reachable, has the whole log and supports the features of the quorum. Returns once the
+    /// change is committed or, if `until_committed` is false, once it can no longer be rejected.
     pub async fn add_voter(
         &self,
         id: BrokerId,
@@ -75,7 +74,7 @@ impl Metadata {
         quorum.change_voter(VoterId::new(id, directory), VoterChange::Remove, timeout, true).await
     }
 
-    /// Notes where a voter listens, and what it supports (`kraft.version`, both ends inclusive).
+    /// Updates a voter's endpoints, and checks the `kraft.version` range that it supports (both ends inclusive).
     pub async fn update_voter(
         &self,
         id: BrokerId,
@@ -104,7 +103,7 @@ impl Metadata {
         }
     }
 
-    /// A dynamic voter has a directory, and listens where this one does.
+    /// Checks that a dynamic voter has a directory id, and an endpoint for the same listener as this controller.
     fn check_identity(&self, directory: KafkaUuid, member: Option<&Member>) -> Result<(), ApiError> {
         let NodeRole::Controller { listener, .. } = &self.role else { return Ok(()) };
         if directory.is_zero() {

@@ -1,35 +1,36 @@
-//! Every alert, once. `docs/prometheus/alerts.yml` and the table in `docs/operate/monitoring.md` are made of these rows
-//! and of the health conditions.
+//! The single definition of every alert. `docs/prometheus/alerts.yml` and the table in `docs/operate/monitoring.md` are
+//! generated from these rows and from the health conditions.
 //!
-//! Invariants: an expression keeps the label `job`, so that one Prometheus can watch several clusters, a job each. It
-//! also keeps the labels that identify the node or group at fault, and the summary names them.
+//! Invariants: an expression keeps the `job` label, so that one Prometheus can monitor several clusters with one job
+//! each. It also keeps the labels that identify the node or group at fault, and the summary names them.
 
 use super::conditions::Condition;
 
 /// One rule. [`expression`] and [`template`] describe the abbreviations in `query` and `summary`.
 struct Alert<T> {
     name: &'static str,
-    /// How long the expression holds before the alert fires.
+    /// How long the expression must hold before the alert fires.
     lasts: &'static str,
     severity: &'static str,
     query: T,
     summary: T,
-    /// The meaning and the first step.
+    /// What the alert means, and the first step to take.
     description: T,
 }
 
-/// The jobs of Ottla. The Helm chart replaces this text.
+/// The label matcher for Ottla's Prometheus jobs. The Helm chart replaces this text.
 const JOB: &str = r#"job=~"ottla.*""#;
 
-/// The groups that are expected to read. One that has neither had a member nor committed for six hours was abandoned.
-/// Delay topics and `ottla redrive` store their progress in groups, too, and leave records unread on purpose.
+/// The groups that are expected to consume. A group with no members and no commits for six hours is considered
+/// abandoned. Delay topics and `ottla redrive` also store their progress in groups, and leave records unread on
+/// purpose.
 const ACTIVE_GROUPS: &str = "(last_over_time(kafka_consumergroup_members{JOB,NOT_BUILT_IN}[10m]) > 0 \
     or max_over_time(kafka_consumergroup_members{JOB,NOT_BUILT_IN}[6h:5m]) > 0 \
     or changes(kafka_consumergroup_current_offset_sum{JOB,NOT_BUILT_IN}[6h:5m]) > 0)";
 const NOT_BUILT_IN: &str = r#"consumergroup!~"__ottla_.*|redrive-.*""#;
 
-// Where `or on (job)` follows, the alert also fires if no series names the node, as with earlier versions. Ranges of
-// two minutes bridge a scrape that failed, which would otherwise restart the time that a rule has to hold.
+// With an `or on (job)` clause, the alert also fires if no series identifies the node, as in earlier versions.
+// Two-minute ranges bridge a failed scrape, which would otherwise reset the time for which the rule has held.
 #[rustfmt::skip]
 const ALERTS: &[Alert<&str>] = &[
     Alert { name: "OttlaNodeDown", lasts: "1m", severity: "critical",
@@ -82,7 +83,8 @@ const ALERTS: &[Alert<&str>] = &[
         summary: "<directory> on node <instance> will be full within a day; {{ $value | humanize1024 }}B are free",
         description: "The disk is more than half full, and at the rate of the last six hours it will block producers \
             within a day. Reduce retention, expand the disk, or add brokers" },
-    // A regression keeps the slope of a step that has ended, so the last five minutes must have half the rate, too.
+    // A linear regression keeps its slope after a burst has ended, so the last five minutes must also show at least
+    // half the rate.
     Alert { name: "OttlaDiskFillsUpFast", lasts: "5m", severity: "critical",
         query: "ottla_log_directory_free_bytes{JOB} < ottla_log_directory_total_bytes{JOB} / 2 \
             and predict_linear(ottla_log_directory_free_bytes{JOB}[30m], 3600) \
@@ -131,9 +133,9 @@ const ALERTS: &[Alert<&str>] = &[
         summary: "Group <consumergroup> is {{ $value | humanize }} records behind in a partition of topic <topic>",
         description: "A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, \
             adjust the alert's threshold" },
-    // Producers may set old timestamps, so the offsets must confirm that records have waited for at least a minute.
-    // One offset may be a transaction marker. A long job keeps a share group's start offset old, so such a group is
-    // behind only if it has more than the records that it holds or has just received.
+    // Producers may set old timestamps, so the offsets must confirm that records have waited for at least a minute. One
+    // offset may be a transaction marker. A long-running job holds back a share group's start offset, so a share group
+    // is behind only if its lag exceeds the records that it holds or has just received.
     Alert { name: "OttlaConsumerTimeLag", lasts: "5m", severity: "warning",
         query: "max by (job, consumergroup, topic) (last_over_time(ottla_consumergroup_lag_seconds{JOB}[2m])) > 300 \
             and on (job, consumergroup, topic) (last_over_time(kafka_consumergroup_current_offset{JOB}[2m]) \
@@ -149,7 +151,7 @@ const ALERTS: &[Alert<&str>] = &[
         summary: "Group <consumergroup> is {{ $value | humanizeDuration }} behind in topic <topic>",
         description: "A group's oldest unread record is more than five minutes old. Run `ottla groups describe` for \
             the cause. If this lag is normal for the group, adjust the alert's threshold" },
-    // A long job, or one that waits for its retry, holds back the start offset of a share group that is working.
+    // A long-running job, or one that is waiting for a retry, holds back the start offset of a healthy share group.
     Alert { name: "OttlaConsumerStalled", lasts: "5m", severity: "warning",
         query: "max by (job, consumergroup, topic, partition) \
             (last_over_time(ottla_consumergroup_stalled_partition{JOB}[2m])) \
@@ -162,7 +164,7 @@ const ALERTS: &[Alert<&str>] = &[
         summary: "Group <consumergroup> is stalled in partition <partition> of topic <topic>",
         description: "Records are waiting in a partition, but the group's offset is not advancing. Run `ottla groups \
             describe` to see the member and the record that it is stuck at" },
-    // One consumer that crashes in a busy group loses its locks, too.
+    // A single consumer that crashes in a busy group also loses its locks.
     Alert { name: "OttlaShareLocksExpiring", lasts: "0m", severity: "warning",
         query: "RECENT(ottla_share_expired_locks_total) > 0 \
             unless RECENT(ottla_share_expired_locks_total) < RECENT(ottla_share_delivered_records_total) / 100",

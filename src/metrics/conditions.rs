@@ -1,18 +1,19 @@
-//! Every condition in which a node runs and yet something is wrong.
+//! The table of health conditions: states in which a node is running but something is wrong.
 //!
-//! A row gives the line of `/health/ready`, the warning in the log, the series of `ottla_health_condition`, the alert
-//! and the entry in `docs/operate/troubleshooting.md`.
+//! Each row defines a line of `/health/ready`, a log warning, an `ottla_health_condition` series, an alert and an entry
+//! in `docs/operate/troubleshooting.md`.
 
-/// One row of the table.
+/// A health condition: one row of the table.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Condition {
     /// The value of the label `condition`.
     pub name: &'static str,
-    /// How its line begins; the details follow.
+    /// The beginning of the condition's line in `/health/ready`; the details follow it.
     pub text: &'static str,
-    /// For how many times `broker.session.timeout.ms` it may last without a warning: a restart causes it, too.
+    /// How long the condition may last before a warning is logged, in multiples of `broker.session.timeout.ms`. A
+    /// normal restart can cause it too.
     pub sessions_unlogged: u32,
-    /// The name of its alert, how long the condition lasts before that fires, and its severity.
+    /// The alert's name, how long the condition must last before the alert fires, and the alert's severity.
     pub alert: (&'static str, &'static str, &'static str),
     pub cause: &'static str,
     pub solution: &'static str,
@@ -251,7 +252,8 @@ impl Condition {
                    for tiered storage, restore access to the bucket",
     };
 
-    /// Every condition: those of the quorum, disks, users, mirrors, the tier and orders, each the gravest first.
+    /// Every condition, grouped by quorum, disks, users, mirrors, tiered storage and jobs, with the most severe first
+    /// in each group.
     pub const ALL: [&Condition; 23] = [
         &Condition::NO_CONTROLLER,
         &Condition::REFUSED,
@@ -290,7 +292,7 @@ pub fn conditions_markdown() -> String {
     page
 }
 
-/// It is not a constant of [`Condition`], which is exported.
+/// Not an associated constant of [`Condition`], because that type is part of the public API.
 pub const MIRROR_INCOMPLETE: Condition = Condition {
     name: "mirror_incomplete",
     text: "a mirror is missing a topic, group offset or ACL that exists on the source cluster",
@@ -303,13 +305,13 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
                fix each one. To skip one, exclude it with `--alter`",
 };
 
-/// [`Condition::ALL`], whose length is exported, and the conditions that came later.
+/// [`Condition::ALL`], whose length is part of the public API, followed by the conditions that were added later.
 pub fn all_conditions() -> impl Iterator<Item = &'static Condition> {
     let later = [&MIRROR_INCOMPLETE, &STATE_LIMITED, &DELAY_BLOCKED, &TASK_STALLED, &TRANSACTION_HANGING];
     Condition::ALL.into_iter().chain(later)
 }
 
-/// Likewise.
+/// Not an associated constant of `Condition`, because that type is part of the public API.
 pub const STATE_LIMITED: Condition = Condition {
     name: "state_limited",
     text: "new producers, groups or offsets are rejected",
@@ -323,7 +325,7 @@ pub const STATE_LIMITED: Condition = Condition {
                `ottla.memory.bytes`",
 };
 
-/// Likewise.
+/// Not an associated constant of `Condition`, because that type is part of the public API.
 pub const DELAY_BLOCKED: Condition = Condition {
     name: "delay_blocked",
     text: "a delay topic cannot deliver to its target",
@@ -335,7 +337,7 @@ pub const DELAY_BLOCKED: Condition = Condition {
                `ottla.delay.target`",
 };
 
-/// Likewise.
+/// Not an associated constant of `Condition`, because that type is part of the public API.
 pub const TASK_STALLED: Condition = Condition {
     name: "task_stalled",
     text: "a background task is stalled",
@@ -347,7 +349,7 @@ pub const TASK_STALLED: Condition = Condition {
                retried automatically. To cancel a backup, interrupt `ottla backup`",
 };
 
-/// Likewise.
+/// Not an associated constant of `Condition`, because that type is part of the public API.
 pub const TRANSACTION_HANGING: Condition = Condition {
     name: "transaction_hanging",
     text: "a transaction is hanging",

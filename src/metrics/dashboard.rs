@@ -1,5 +1,5 @@
-//! Every panel of the dashboard, once. `docs/grafana/dashboard.json` and the table in `docs/operate/monitoring.md` are
-//! made of these rows.
+//! The single definition of every dashboard panel. `docs/grafana/dashboard.json` and the table in
+//! `docs/operate/monitoring.md` are generated from these rows.
 
 use serde_json::{Value, json};
 
@@ -127,7 +127,7 @@ pub fn dashboard_json() -> String {
                     "id": panels.len() + 1, "type": kind, "title": title, "datasource": source,
                     "gridPos": {"x": column * width, "y": y, "w": width, "h": height},
                     "fieldConfig": {"defaults": {"unit": unit, "color": {"mode": "palette-classic"}}, "overrides": []},
-                    // A number is that of now, not the last one that was known.
+                    // A single-number panel shows the current value, not the last known one.
                     "targets": [{"refId": "A", "expr": query, "legendFormat": legend, "instant": legend.is_empty()}],
                 }));
             }

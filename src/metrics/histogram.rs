@@ -1,36 +1,36 @@
-//! How long something takes, counted in buckets.
+//! A histogram of durations.
 //!
-//! Invariant: noting a time takes no lock and allocates nothing. Readers do not stop writers, so the sum of a reading
-//! may be one observation apart from its counts.
+//! Invariant: recording a duration takes no lock and allocates nothing. Readers do not block writers, so a snapshot's
+//! sum may differ from its counts by one observation.
 
 use std::ops::Add;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The upper bounds of the buckets. One more bucket takes the rest.
+/// The upper bounds of the buckets. An additional bucket counts all larger values.
 const BOUNDS_MICROS: [u64; 15] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
     10_000_000,
 ];
 const BUCKETS: usize = BOUNDS_MICROS.len() + 1;
 
-/// Times that any thread may note.
+/// A histogram of durations that any thread may update.
 #[derive(Default, Debug)]
 pub struct TimeHistogram {
     micros: AtomicU64,
     counts: [AtomicU64; BUCKETS],
 }
 
-/// A histogram at one moment.
+/// A snapshot of a histogram.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct HistogramReading {
-    /// The sum of all times.
+    /// The sum of all recorded durations.
     pub micros: u64,
     counts: [u64; BUCKETS],
 }
 
 impl TimeHistogram {
-    /// Counts one time.
+    /// Records one duration.
     pub fn note(&self, taken: Duration) {
         let micros = taken.as_micros() as u64;
         self.micros.fetch_add(micros, Ordering::Relaxed);
@@ -44,12 +44,12 @@ impl TimeHistogram {
 }
 
 impl HistogramReading {
-    /// How many times were noted.
+    /// The number of recorded durations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// Each bound in seconds, the last one infinite, with the number of times up to it.
+    /// Each bucket's upper bound in seconds, with its cumulative count. The last bound is infinite.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> {
         let bounds = BOUNDS_MICROS.into_iter().map(|micros| micros as f64 / 1e6).chain([f64::INFINITY]);
         bounds.zip(self.counts).scan(0, |below, (bound, count)| {

@@ -1,4 +1,5 @@
-//! A command of a user, checked against the source where it needs that, as a change for the controller.
+//! Turns a user's mirror command into a change for the controller, validating it against the source cluster where
+//! needed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +16,11 @@ use ottla_client::Destination;
 use ottla_client::migration::NameChoice;
 use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
-/// Shorter than the timeout of the client that gives the command.
+/// Shorter than the timeout of the client that sends the command.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 const FIRST_NOTES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the topics that the command concerns.
+/// Executes a mirror command. Returns the affected topics.
 pub async fn carry_out(
     parts: &Arc<MirrorParts>,
     MirrorCommand { mirror, action }: MirrorCommand,
@@ -62,7 +63,7 @@ pub async fn carry_out(
     let concerned = parts.metadata.change_mirror(&mirror, change).await?;
     let definition = MirrorDefinition::of(&parts.metadata.image(), &mirror).filter(|_| is_new);
     if let Some(link) = definition.and_then(|it| MirrorLink::new(parts, &mirror, &it, &Arc::default()).ok()) {
-        // If this fails, the first round of syncing does it.
+        // If this fails, the first sync round does it instead.
         parts.env.timeout(FIRST_NOTES_TIMEOUT, Box::pin(note_initial_state(&link))).await;
     }
     Ok(matching.unwrap_or_else(|| concerned.into_iter().map(|(topic, _)| topic).collect()))
@@ -79,7 +80,8 @@ async fn define(
     Ok(MirrorChange::Define { source, cluster_id, is_new })
 }
 
-/// A topic that was cut over is not copied again, and neither are the ACLs and users while such a topic exists.
+/// Fails if any of the topics was already cut over. Such a topic is not copied again, and ACLs and users are not copied
+/// while it exists.
 fn check_not_stopped(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
     let image = parts.metadata.image();
     let is_stopped = |name: &&String| {
@@ -94,7 +96,7 @@ fn check_not_stopped(parts: &MirrorParts, mirror: &str, names: &[String]) -> Res
     })
 }
 
-/// A start copies a topic again that was stopped and then deleted here.
+/// Forgets topics that were cut over and then deleted in this cluster, so that starting the mirror copies them again.
 async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
     let image = parts.metadata.image();
     let is_deleted = |note: MirroredTopic| note.mirror == mirror && image.topics.by_id(KafkaUuid(note.id)).is_none();
@@ -105,7 +107,7 @@ async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> 
     }
 }
 
-/// Closes the matching topics that the source has taken over from this cluster.
+/// Starts a failback: closes for writes the matching topics that the source has taken over from this cluster.
 async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
     let image = parts.metadata.image();
     let choice = NameChoice::of_topics(patterns).map_err(invalid)?;
@@ -147,7 +149,7 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
                 .into(),
         ));
     }
-    // A leader of an earlier release would not wait for the records to be saved.
+    // A leader running an earlier release would not wait for the records to be saved.
     let local = (parts.client)().ok_or(ErrorCode::BrokerNotAvailable)?;
     let silent = local.ask_all(&requested).await.map_err(|why| invalid(why.into()))?.silent;
     if let Some((node, why)) = silent.first().map(|it| (it.node, &it.why)) {
@@ -166,7 +168,7 @@ async fn check_erasures(parts: &Arc<MirrorParts>, mirror: &str, topics: &[String
     Box::pin(check_again(&link, topics)).await.map_err(invalid)
 }
 
-/// The topics of the source that a start takes.
+/// The source topics that a start command selects.
 async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<Vec<String>, ApiError> {
     let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("mirror {mirror:?} does not exist"));
     let definition = MirrorDefinition::of(&parts.metadata.image(), mirror).ok_or_else(unknown)?;
@@ -196,7 +198,7 @@ async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&
     view.map_err(|why| invalid(format!("broker {} cannot read from the source: {why}", parts.partitions.node())))
 }
 
-/// The topics of the mirror that match; `None` for all, also those that are found meanwhile.
+/// The mirror's topics that match the patterns. `None` means all topics, including those discovered in the meantime.
 fn chosen(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<Option<Vec<String>>, ApiError> {
     if topics.exclude.is_empty() && (topics.include.is_empty() || topics.include == [".*"]) {
         return Ok(None);

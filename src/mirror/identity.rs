@@ -1,6 +1,6 @@
-//! Whether the source still has the log that was copied, judged by the last batch of the copy.
+//! Checks whether the source still has the log that was copied, by comparing the last batch of the copy.
 //!
-//! IDs and epochs do not prove that: a source may have no topic IDs, and one that is restored uses epochs again.
+//! Topic IDs and leader epochs cannot prove this: a source may have no topic IDs, and a restored source reuses epochs.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,19 @@ use ottla_metadata::ResourceKind;
 use ottla_records::{BatchHeader, batches, layout, old_formats, records};
 
 const PARTITIONS_AT_ONCE: usize = 256;
-/// What is first requested of a partition. The limit grows for those that get no whole batch.
+/// The initial fetch size for each partition. It grows for partitions that return no complete batch.
 const FIRST_BYTES: i32 = 32 << 10;
 
-/// The first batch that reaches beyond an offset.
+/// The result of looking for the first batch that extends beyond an offset.
 enum FoundBatch {
     Whole(BatchHeader, Bytes),
-    /// The log has the offset, but no batch from there on.
+    /// The offset is within the log, but there is no batch at or after it.
     Nothing,
     OutOfRange,
 }
 
-/// For each partition whose copy ends at the given offset, whether the source agrees with its last batch. It also does
-/// if its retention, compaction or erasure has removed that batch.
+/// For each partition whose copy ends at the given offset, returns whether the source matches the copy's last batch.
+/// The source also matches if retention, compaction or erasure has removed that batch there.
 pub async fn check_last_batches(
     link: &MirrorLink,
     local: &KafkaClient,
@@ -80,7 +80,8 @@ pub async fn last_epochs(
     Ok(epochs)
 }
 
-/// A leader exceeds the limits for the first partition of a response, so each round finds a batch if there is any.
+/// Fetches the first batch at each wanted offset. A leader exceeds the size limits for the first partition of a
+/// response, so each round finds at least one batch if there is any.
 async fn first_batches(
     link: &MirrorLink,
     client: &KafkaClient,
@@ -120,7 +121,7 @@ fn first_batch(log: Bytes, offset: Offset) -> Result<Option<FoundBatch>, String>
     Ok(found.map(|(header, batch)| FoundBatch::Whole(header, Bytes::copy_from_slice(&batch))))
 }
 
-/// True if both may be one batch, of which compaction or erasure has removed records on either side.
+/// True if the two may be the same batch, allowing for records that compaction or erasure has removed on either side.
 fn agree(ours: &(BatchHeader, Bytes), theirs: &(BatchHeader, Bytes), is_compacted: impl Fn() -> bool) -> bool {
     if ours.0.base_offset == theirs.0.base_offset && ours.1[layout::MAGIC..] == theirs.1[layout::MAGIC..] {
         return true;
@@ -133,7 +134,7 @@ fn agree(ours: &(BatchHeader, Bytes), theirs: &(BatchHeader, Bytes), is_compacte
     };
     let mut common = own.iter().filter_map(|(offset, own)| Some((own, other.get(offset)?))).peekable();
     if common.peek().is_none() {
-        // An erasure keeps the offsets of a batch, or joins them in one without records.
+        // Erasure keeps the offsets of a batch, or merges them into a batch without records.
         let is_erased = own.is_empty() || other.is_empty() || ours.0.next_offset() == theirs.0.next_offset();
         return is_compacted() || (is_erased && theirs.0.base_offset < ours.0.next_offset());
     }

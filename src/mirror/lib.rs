@@ -45,7 +45,7 @@ use ottla_base::error::ApiError;
 use ottla_metadata::maintenance_broker;
 use ottla_metadata::{ClusterImage, MirrorDefinition};
 
-/// The mirrors as one broker runs them.
+/// The mirrors running on one broker.
 pub struct Mirrors {
     parts: Arc<MirrorParts>,
     running: Mutex<BTreeMap<String, RunningMirror>>,
@@ -76,12 +76,12 @@ impl Mirrors {
         mirrors
     }
 
-    /// Carries out the command of a user who may give it; the topics that it concerns.
+    /// Executes a command from an authorized user. Returns the affected topics.
     pub async fn command(&self, command: MirrorCommand) -> Result<Vec<String>, ApiError> {
         commands::carry_out(&self.parts, command).await
     }
 
-    /// The mirrors as this broker knows them. It walks all their partitions.
+    /// Reports the status of all mirrors as seen by this broker. Iterates over all their partitions.
     pub fn report(&self) -> MirrorsReport {
         let image = self.parts.metadata.image();
         let facts = |(name, definition)| {

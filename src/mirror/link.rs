@@ -1,4 +1,4 @@
-//! What the tasks of one mirror work with: the parts of the broker, the way to the source, and their shared status.
+//! The context shared by the tasks of one mirror: the broker's components, the client for the source, and the status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,17 +22,17 @@ use ottla_partitions::Partitions;
 
 const LOCAL_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What mirrors need of their broker.
+/// The broker components that mirrors depend on.
 pub struct MirrorParts {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
     pub partitions: Partitions,
-    /// Makes a client of this cluster that may do everything; `None` once the broker has stopped.
+    /// Creates a client for this cluster with full permissions. Returns `None` once the broker has stopped.
     pub client: Box<dyn Fn() -> Option<KafkaClient> + Send + Sync>,
 }
 
-/// One mirror, for one of its tasks.
+/// The context that one task of a mirror works with.
 pub struct MirrorLink {
     pub parts: Arc<MirrorParts>,
     pub name: String,
@@ -42,15 +42,15 @@ pub struct MirrorLink {
     pub status: Arc<MirrorStatus>,
 }
 
-/// What the tasks of a mirror tell its report.
+/// The status that a mirror's tasks publish for its report.
 #[derive(Default)]
 pub struct MirrorStatus {
     /// The partitions that this broker leads.
     pub partitions: Mutex<BTreeMap<TopicIdPartition, Arc<Mutex<PartitionCopy>>>>,
     pub copied_bytes: AtomicU64,
-    /// `None` unless this broker syncs.
+    /// `None` unless this broker runs the sync task.
     pub sync: Mutex<Option<SyncStatus>>,
-    /// Why this broker cannot use the settings that another has accepted.
+    /// Why this broker cannot use settings that another broker has accepted.
     pub unusable: Mutex<Option<String>>,
 }
 
@@ -59,12 +59,12 @@ pub struct MirrorStatus {
 pub struct SyncStatus {
     pub answered: Option<Instant>,
     pub groups: usize,
-    /// By area.
+    /// The notices, grouped by area.
     pub notices: BTreeMap<&'static str, Vec<MirrorNotice>>,
     pub stop_waits_for: Option<MirrorNotice>,
 }
 
-/// A task that ends with its owner.
+/// A task that is aborted when its owner drops it.
 pub struct OwnedTask(JoinHandle<()>);
 
 impl MirrorLink {

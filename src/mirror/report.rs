@@ -1,4 +1,5 @@
-//! One mirror as this broker reports it: its states from the metadata, and the progress of its own tasks.
+//! Builds this broker's status report for one mirror, from the states in the metadata and the progress of its local
+//! tasks.
 
 use std::sync::atomic::Ordering;
 
@@ -23,7 +24,7 @@ pub fn mirror(
 ) -> MirrorDetails {
     let config = parts.config.load_full();
     let topic = |(topic, note): (&Topic, MirroredTopic)| {
-        // The source may have got partitions since the stop.
+        // The source may have gained partitions since the cutover.
         let with_late = note.late.last_key_value().map_or(0, |(index, _)| *index as usize + 1);
         let count = if note.is_closed() { topic.partitions.len() } else { note.stops.len().max(with_late) };
         let settings = note.is_closed().then(|| config.topic(&image.settings.of(ResourceKind::Topic, &topic.name)));

@@ -1,6 +1,7 @@
-//! The settings of one mirror, with the names of KIP-1279.
+//! The settings of one mirror, named as in KIP-1279.
 //!
-//! Invariant: they come from a client, so they make this broker read none of its files and resolve no placeholder.
+//! Invariant: the settings come from a client, so they can never make this broker read a local file or resolve a
+//! placeholder.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +20,7 @@ use ottla_tier_store::with_iam_login;
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const REPLICATION_FACTOR: &str = "replication.factor";
 
-/// The keys beside those of security, with their defaults.
+/// The setting keys other than the security settings, with their defaults.
 const KEYS: [(&str, &str); 20] = [
     (BOOTSTRAP_SERVERS, ""),
     ("client.id", ""),
@@ -43,11 +44,11 @@ const KEYS: [(&str, &str); 20] = [
     ("mirror.unclean.leader.election.enable", "false"),
 ];
 
-/// A request to the source is retried for so long. Its task tries again later.
+/// How long a request to the source is retried. After that, the calling task tries again later.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_BYTES_MAX: i32 = 100 << 20;
 
-/// The settings, checked.
+/// The validated settings of a mirror.
 pub struct MirrorSettings {
     bootstrap: Vec<Address>,
     connector: Connector,
@@ -58,13 +59,14 @@ pub struct MirrorSettings {
     pub acls: AclChoice,
     /// `None` if all are excluded.
     pub users: Option<NameChoice>,
-    /// The topics whose erasures are repeated.
+    /// The topics whose erasure jobs are repeated in this cluster.
     pub erasures: NameChoice,
-    /// Their patterns. When these change, all erasures are looked at again.
+    /// The patterns of `erasures`, as text. When they change, all erasure jobs are examined again.
     pub erasures_text: String,
-    /// The keys of topics that are copied.
+    /// The topic configuration keys that are copied.
     pub properties: NameChoice,
-    /// Of the copies; `None`: that of the source, or this cluster's default if that is higher.
+    /// The replication factor of the copies. `None` means that of the source, or this cluster's default if that is
+    /// higher.
     pub replication_factor: Option<usize>,
     pub partition_bytes_max: i32,
     pub response_bytes_max: i32,
@@ -74,7 +76,7 @@ pub struct MirrorSettings {
 }
 
 impl MirrorSettings {
-    /// The error names the key.
+    /// Parses and validates the settings. An error names the invalid key.
     pub fn read(env: &Env, config: &Config, mirror: &str, source: &MirrorSource) -> Result<MirrorSettings, String> {
         let values = MirrorValues(&source.settings);
         values.check_keys()?;
@@ -137,19 +139,20 @@ impl MirrorSettings {
         })
     }
 
-    /// The progress of a delay topic is copied with the topic. Without it, the copy would deliver every record again.
+    /// True if the group's offsets are copied. A delay topic's progress is always copied with the topic, because the
+    /// copy would otherwise deliver every record again.
     pub fn copies_group(&self, id: &str) -> bool {
         id.starts_with(DELAY_GROUP_PREFIX) || self.groups.has(id)
     }
 
-    /// A client of the source with connections of its own.
+    /// Creates a client for the source, with its own connections.
     pub fn client(&self) -> KafkaClient {
         let client = KafkaClient::new(self.connector.clone(), self.bootstrap.clone(), &self.client_id);
         let retries = RetryPolicy { timeout: RETRY_TIMEOUT, ..RetryPolicy::DEFAULT };
         client.with_retries(retries).with_request_timeout(self.request_timeout)
     }
 
-    /// A client of one broker of the source, which repeats nothing.
+    /// Creates a client for one source broker. The client does not retry.
     pub fn client_of(&self, broker: BrokerAddress) -> KafkaClient {
         let client = KafkaClient::routed_by(broker, self.connector.clone(), &self.client_id);
         client.with_retries(RetryPolicy::NEVER).with_request_timeout(self.request_timeout)

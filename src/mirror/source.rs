@@ -1,4 +1,4 @@
-//! The topics of a source and their leaders, as one of its brokers has told them.
+//! The source cluster's topics and partition leaders, as reported by one of its brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId}
 use ottla_client::{Address, BrokerAddress, Destination, KafkaClient, PartitionName};
 use ottla_metadata::MirroredTopic;
 
-/// One answer to Metadata.
+/// The contents of one Metadata response from the source.
 #[derive(Default, Debug)]
 pub struct SourceView {
     pub cluster_id: String,
@@ -22,10 +22,10 @@ pub struct SourceView {
 /// A topic of the source.
 #[derive(Debug)]
 pub struct ViewedTopic {
-    /// Zero if the source has none for it.
+    /// The topic ID, or zero if the source has none for this topic.
     pub id: TopicId,
     pub is_internal: bool,
-    /// The fewest replicas of a partition: one that is being moved has more.
+    /// The smallest replica count of any partition. A partition that is being reassigned has more replicas.
     pub factor: usize,
     /// The brokers that have a replica of any partition.
     pub brokers: BTreeSet<i32>,
@@ -34,7 +34,7 @@ pub struct ViewedTopic {
 }
 
 impl SourceView {
-    /// Asks for these topics, or for all that the login may describe.
+    /// Requests the metadata of `topics` or, if `None`, of all topics that the mirror's principal may describe.
     pub async fn ask(source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
         let response = source.metadata(topics).await?;
         let brokers = response.brokers.iter().map(|broker| {
@@ -46,7 +46,7 @@ impl SourceView {
         Ok(SourceView { cluster_id, brokers: brokers.collect(), topics: topics.collect() })
     }
 
-    /// The same, of the mirror's source alone.
+    /// Like `ask`, but fails unless the response comes from the mirror's source cluster.
     pub async fn of(link: &MirrorLink, source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
         let view = SourceView::ask(source, topics).await?;
         if view.cluster_id != link.cluster_id {
@@ -57,7 +57,8 @@ impl SourceView {
         view.check_other_cluster(&link.parts, source).await.map(|()| view)
     }
 
-    /// Fails if the view is of this cluster. Its ID does not tell: an image or a chart gives many clusters the same.
+    /// Fails if the view describes this cluster itself. The cluster ID is not enough to tell, because a container image
+    /// or Helm chart can give many clusters the same ID.
     pub async fn check_other_cluster(&self, parts: &MirrorParts, source: &KafkaClient) -> Result<(), String> {
         if self.cluster_id != parts.metadata.image().cluster_id.to_string() {
             return Ok(());
@@ -69,7 +70,7 @@ impl SourceView {
         }
     }
 
-    /// The topic that a note is about, or why it is not in this view.
+    /// Returns the source topic that `note` refers to, or the reason why it is not in this view.
     pub fn original(&self, name: &str, note: &MirroredTopic) -> Result<&ViewedTopic, ErrorCode> {
         let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?.as_ref().map_err(|code| *code)?;
         let is_other = note.source_id != 0 && !topic.id.is_zero() && topic.id.0 != note.source_id;

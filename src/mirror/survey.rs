@@ -22,7 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The response of each broker, by ID.
 pub struct SourceSurvey(BTreeMap<i32, (BrokerAddress, Result<SourceView, String>)>);
 
-/// Moves a link away from an isolated source broker, on which a cutover would wait for the isolation to end.
+/// Switches a mirror away from an isolated source broker, which would otherwise block a cutover until the isolation
+/// ends.
 #[derive(Default)]
 pub struct IsolationCheck {
     not_before: Option<Instant>,
@@ -89,7 +90,7 @@ impl SourceSurvey {
         Err(format!("source broker {id} lists partitions of topic {topic} that another source broker does not"))
     }
 
-    /// True if two brokers have responded, or the only one.
+    /// True if at least two brokers have responded, or the source's only broker has.
     pub fn is_corroborated(&self) -> bool {
         self.views().count() >= self.0.len().clamp(1, 2)
     }

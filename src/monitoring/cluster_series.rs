@@ -1,16 +1,16 @@
-//! The series that describe the cluster as a whole.
+//! The metrics that describe the cluster as a whole.
 //!
-//! Invariant: only the active controller exports them, so that a sum over all nodes is the truth.
+//! Invariant: only the active controller exports them, so that a sum over all nodes is correct.
 
 use super::health::cluster::{self, OfflinePartition};
 use super::series::{flag, set};
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_metrics as table;
 
-/// Partitions without a leader that have a series each; all of them are counted.
+/// The maximum number of leaderless partitions that get their own series. The total includes all of them.
 const OFFLINE_PARTITIONS_MAX: i32 = 100;
 
-/// Sets them all; for the active controller.
+/// Sets all cluster-wide series. Called on the active controller.
 pub fn collect(image: &ClusterImage) {
     let mut offline = 0;
     for OfflinePartition { topic, index, partition } in cluster::offline_partitions(image) {

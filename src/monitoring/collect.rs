@@ -38,7 +38,7 @@ pub mod broker_state {
     pub const SHUTTING_DOWN: u8 = 7;
 }
 
-/// How long after the longest timeout a transaction counts as late.
+/// How long after `transaction.max.timeout.ms` a transaction counts as late.
 const LATE_BY_MS: i64 = 5 * 60 * 1000;
 
 /// The parts of a broker that have metrics.
@@ -47,23 +47,23 @@ pub struct Collector {
     pub network: Arc<Stats>,
     /// One of [`broker_state`].
     pub state: AtomicU8,
-    /// True from the moment that the listeners serve clients.
+    /// True once the listeners are serving clients.
     pub has_started: AtomicBool,
     pub health: Health,
-    /// The series of the services above the broker; set once, when it starts.
+    /// Reads the series of the services layered on the broker. Set once, at startup.
     pub further: OnceLock<Box<dyn Fn() -> Vec<ServiceSeries> + Send + Sync>>,
     quorum: QuorumWindow,
     pub(crate) history: Mutex<NodeHistory>,
 }
 
-/// One series of a service that this crate does not know.
+/// One series of a service that this crate does not depend on.
 pub struct ServiceSeries {
     pub metric: &'static table::Metric,
     pub labels: Vec<String>,
     pub value: u64,
 }
 
-/// Sums of one topic or of the broker.
+/// Counter totals for one topic or for the whole broker.
 #[derive(Default, Clone, Copy)]
 struct Sums {
     messages_in: u64,
@@ -77,7 +77,7 @@ struct Sums {
 }
 
 impl Collector {
-    /// The collector of a broker that starts.
+    /// Creates the collector for a broker that is starting.
     pub fn new(services: Arc<Services>, network: Arc<Stats>, health: Health) -> Collector {
         let state = AtomicU8::new(broker_state::STARTING);
         Collector {
@@ -92,12 +92,12 @@ impl Collector {
         }
     }
 
-    /// Watches the health of the node, whether or not anybody scrapes; never returns.
+    /// Monitors the node's health, even if nothing scrapes the metrics. Never returns.
     pub async fn watch(self: Arc<Self>) {
         self.health.watch(|| self.quorum.sample(&self.services)).await;
     }
 
-    /// The page for Prometheus: its length, and its parts.
+    /// Renders the Prometheus metrics page. Returns its length and its chunks.
     pub(crate) async fn render(&self) -> (usize, impl Iterator<Item = String> + use<>) {
         let responses = self.services.groups.send_to_all(&SummarizeGroups);
         // A scrape does not wait for shards that are still loading.
@@ -137,7 +137,7 @@ impl Collector {
         (page.text_bytes() + rest.len(), page.chain([rest]))
     }
 
-    /// Why this broker should get no traffic now; `None` if it is ready.
+    /// Why this broker should not receive traffic now; `None` if it is ready.
     pub fn not_ready(&self) -> Option<String> {
         match self.state.load(Ordering::Relaxed) {
             broker_state::RUNNING => {}
@@ -165,14 +165,14 @@ impl Collector {
         }
     }
 
-    /// Why this node has not caught up since its start; `None` once it has. It serves clients by then.
+    /// Why this node has not caught up since startup; `None` once it has. A node that has caught up is serving clients.
     pub fn not_caught_up(&self) -> Option<&'static str> {
         let has_started = self.has_started.load(Ordering::Relaxed);
         self.health.not_caught_up().or((!has_started).then_some("this node is starting"))
     }
 
-    /// Problems of the disks, one per line. The broker is ready all the same: clients that read, or delete records to
-    /// make room, must reach it.
+    /// Disk problems, one per line. The broker is still ready, because clients must be able to read, or to delete
+    /// records to free space.
     pub fn disk_problems(&self) -> String {
         let partitions = &self.services.partitions;
         let mut lines = String::new();
@@ -396,7 +396,7 @@ impl Collector {
         set(&table::VERIFICATION_FAILURES, &[], failures as f64);
     }
 
-    /// Learns how far the partitions are that groups read and this broker does not host.
+    /// Fetches the high watermarks of the partitions that groups consume and that this broker does not host.
     async fn query_leaders(&self, groups: &[GroupSummary]) {
         let services = &self.services;
         let image = self.services.metadata.image();
@@ -453,7 +453,7 @@ impl Collector {
             (&table::OPEN_FILES, system::open_files().map(|count| count as f64)),
             (&table::OPEN_FILES_MAX, system::open_files_limit().map(|limit| limit as f64)),
         ] {
-            // What the system does not tell has no series.
+            // Omit the series if the operating system does not report the value.
             if let Some(value) = value {
                 set(metric, &[], value);
             }
@@ -509,7 +509,8 @@ fn registration(image: &ClusterImage, id: TopicIdPartition) -> Option<(&Topic, &
     Some((topic, topic.partitions.get(usize::try_from(id.partition).ok()?)?))
 }
 
-/// Under-replicated, under and at min ISR, for a partition that this node leads.
+/// Sets a partition's replication gauges. Returns whether it is under-replicated, under min ISR and at min ISR; all
+/// false unless this node is its leader.
 fn replication(
     topic: &Topic,
     registration: &PartitionRegistration,

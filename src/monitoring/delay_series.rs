@@ -1,4 +1,4 @@
-//! The series of delay topics, at the leaders of their partitions. A figure that is not known has no series.
+//! The metrics of delay topics, reported by the partition leaders. Series with unknown values are omitted.
 
 use super::series::set;
 use ottla_api::{Services, delayed_partitions};

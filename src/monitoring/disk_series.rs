@@ -1,4 +1,4 @@
-//! The series of disk space, disk health, backups and I/O scheduling, and of the process's own faults.
+//! The metrics for disk space, disk health, backups, I/O scheduling, and failures of the process itself.
 
 use crate::series::set;
 use ottla_api::Services;

@@ -1,4 +1,4 @@
-//! The series of how far groups have come, under the names of kafka_exporter. They come from the group's coordinator.
+//! Group offset and lag metrics, with the same names as in kafka_exporter. The group's coordinator reports them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use ottla_metrics as table;
 /// How long a scrape waits for the groups.
 pub const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How far a group of any type has come in a partition.
+/// The offset and lag of a group of any type in one partition.
 pub struct GroupProgress {
     pub group: GroupId,
     pub topic: TopicName,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// `None` if the end of the partition is not known.
+    /// `None` if the partition's end offset is unknown.
     pub lag: Option<i64>,
 }
 

@@ -1,6 +1,7 @@
-//! The last hour of this node, in points of ten seconds. Pure.
+//! This node's metrics for the last hour, at ten-second resolution. Pure.
 //!
-//! Invariants: the points rise in time, also if the clock is set back. The ring takes memory as it fills.
+//! Invariants: the points are in ascending time order, even if the clock is set back. The ring buffer allocates memory
+//! as it fills.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use ottla_base::ids::WallMillis;
 use ottla_metrics::HistogramReading;
 use ottla_partitions::TrafficCounts;
 
-/// The counters of a node since its start.
+/// A node's counters since startup.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct NodeCounters {
     pub uptime: Duration,
@@ -27,7 +28,7 @@ pub(crate) struct NodeHistory {
 }
 
 impl NodeHistory {
-    /// Adds the point that is nearest to `now_ms`. `traffic` is what came and went since the last call.
+    /// Adds a point at the time step nearest to `now_ms`. `traffic` is the traffic in and out since the last call.
     pub(crate) fn note(&mut self, now_ms: WallMillis, now: NodeCounters, traffic: TrafficCounts) {
         let last = std::mem::replace(&mut self.last, now);
         let seconds = now.uptime.saturating_sub(last.uptime).as_secs_f32().max(1.0);
@@ -55,7 +56,8 @@ impl NodeHistory {
     }
 }
 
-/// A quantile of the times between two readings. As in Prometheus, times are taken to be even within their bucket.
+/// A quantile of the durations recorded between two snapshots. As in Prometheus, durations are assumed to be evenly
+/// distributed within a bucket.
 fn quantile_ms(before: &HistogramReading, now: &HistogramReading, quantile: f64) -> f32 {
     let rank = now.count().saturating_sub(before.count()) as f64 * quantile;
     let mut lower_s = 0.0;

@@ -1,4 +1,4 @@
-//! The series of the memory budget: its limit, and the share and the use of each kind.
+//! The memory budget metrics: the overall limit, and the budget and usage of each kind.
 
 use crate::series::set;
 use ottla_api::Services;
@@ -23,7 +23,7 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("follower_responses", shares.follower_response_bytes, Some(memory.followers.used())),
         ("replica_fetchers", shares.replica_fetcher_bytes, None),
         ("tail_cache", shares.tail_cache_bytes * storage.directories, Some(storage.tail_cache_bytes)),
-        // Dashboards may still name it.
+        // Kept because dashboards may still refer to it.
         ("read_cache", 0, Some(0)),
         ("sorting", sorting_bytes(&shares) * storage.directories, Some(held_bytes as usize)),
         ("compaction", shares.compaction_bytes, None),

@@ -1,7 +1,7 @@
-//! The series of mirrors; none without a mirror.
+//! The metrics of cluster mirrors. There are none if no mirror exists.
 //!
-//! Invariant: a partition has series only at its leader, and a mirror as a whole only at the broker that syncs it, so
-//! that a sum over all nodes is the truth. A figure that is not known has no series.
+//! Invariant: only a partition's leader reports its series, and only the broker that syncs a mirror reports the
+//! mirror-wide series, so that a sum over all nodes is correct. Series with unknown values are omitted.
 
 use super::series::set;
 use ottla_admin::mirrors::{MirrorDetails, MirrorState, MirrorSyncStatus};

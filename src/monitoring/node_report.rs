@@ -1,6 +1,7 @@
-//! This node's answer to the question how it is, and the task that keeps its history.
+//! This node's response to status requests, and the task that records its history.
 //!
-//! Invariants: an answer waits for no other node. A point of the history costs as much as partitions were in use.
+//! Invariants: a response never waits for another node. The cost of a history point is proportional to the number of
+//! partitions that were in use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +13,11 @@ use ottla_api::table::APIS;
 use ottla_base::system;
 
 const PRODUCE: i16 = 0;
-/// Without the history an answer has a few points, so that the nodes of a cluster have one in common.
+/// Even a response without the history includes a few points, so that all nodes of a cluster have one point in common.
 const POINTS_AT_LEAST: usize = 4;
 
 impl Collector {
-    /// Makes this collector answer the questions about the state of its node, for as long as it exists.
+    /// Registers this collector to respond to status requests for its node, for as long as the collector exists.
     pub fn serve_admin_requests(self: &Arc<Self>) {
         let collector = Arc::downgrade(self);
         self.services.node_reporter.get_or_init(|| {
@@ -27,12 +28,13 @@ impl Collector {
         });
     }
 
-    /// Adds a point to the history at every tenth second of the clock, as the other nodes do; never returns.
+    /// Adds a point to the history at every ten-second boundary of the wall clock, as the other nodes do. Never
+    /// returns.
     pub async fn keep_history(self: Arc<Self>) {
         let env = &self.services.env;
         loop {
             let wait_ms = HISTORY_STEP_MS - env.wall_ms().rem_euclid(HISTORY_STEP_MS);
-            // A sleep may end a moment before the clock gets there.
+            // A sleep may end just before the wall clock reaches the boundary.
             let wait_ms = if wait_ms < HISTORY_STEP_MS / 10 { wait_ms + HISTORY_STEP_MS } else { wait_ms };
             env.sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
             let services = self.services.clone();
@@ -51,7 +53,7 @@ impl Collector {
         let disks = self.disks().await;
         let history = self.history.lock().newest(if requested.with_history { usize::MAX } else { POINTS_AT_LEAST });
         let env = self.services.env.clone();
-        // A new image is surveyed here, with a walk over all partitions.
+        // If the image has changed, this scans all partitions.
         let report = env.blocking(move || NodeReport {
             own: self.facts(disks),
             history,
@@ -118,7 +120,7 @@ impl Collector {
     }
 }
 
-/// Replaces the hanging transactions that the health of this node shows.
+/// Replaces the list of hanging transactions in this node's health report.
 pub fn report_hanging_transactions(collector: &Collector, descriptions: Vec<String>) {
     *collector.health.hanging_transactions.lock() = descriptions;
 }

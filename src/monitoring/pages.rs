@@ -1,4 +1,4 @@
-//! The routes of the metrics listener, and the text of their answers.
+//! The routes of the metrics listener, and their response bodies.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use crate::collect::Collector;
 use ottla_web::{PlainRequest, WebResponse, WebRoute, route_of};
 
-/// The status of a health check that fails.
+/// The HTTP status of a failed health check.
 const NO: u16 = 503;
 const PLAIN_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -43,7 +43,7 @@ pub(crate) async fn respond(collector: Arc<Collector>, request: PlainRequest) ->
 async fn metrics(collector: Arc<Collector>) -> WebResponse {
     let env = collector.services.env.clone();
     let (bytes, parts) = env.aside(async move { collector.render().await }).await;
-    // Other tasks of this worker get their turn between two parts.
+    // Yield between chunks so that other tasks on this worker can run.
     let parts = stream::iter(parts).then(|part| tokio::task::yield_now().map(|()| Bytes::from(part)));
     WebResponse::stream(PLAIN_TEXT, parts).with_header("content-length", &bytes.to_string())
 }

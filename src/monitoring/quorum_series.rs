@@ -1,4 +1,4 @@
-//! The series of this node's part in the metadata quorum, under the names of Kafka's KRaft.
+//! This node's metadata quorum metrics, with the same names as in Kafka's KRaft.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use super::series::{flag, set};
 use ottla_api::Services;
 use ottla_metrics as table;
 
-/// Rates and averages are those of this time (`metrics.sample.window.ms`).
+/// Rates and averages are computed over this window (`metrics.sample.window.ms`).
 const WINDOW: Duration = Duration::from_secs(30);
 
 /// The counters of the last 30 seconds, oldest first.
@@ -39,7 +39,7 @@ impl QuorumSample {
 }
 
 impl QuorumWindow {
-    /// Notes the counters as they are now.
+    /// Records a sample of the current counters.
     pub fn sample(&self, services: &Services) {
         let now = QuorumSample::of(services);
         let mut samples = self.0.lock();

@@ -1,7 +1,8 @@
-//! Writes the series of a scrape, in the text format of Prometheus.
+//! Writes the series of a scrape in the Prometheus text format.
 //!
-//! Invariants: a metric is only set through its row, with the row's labels (or none, for the broker's total of a metric
-//! per topic). A page has each series once. Nothing is allocated per series, because a large node has a million.
+//! Invariants: a metric is only set through its row in the metrics table, with that row's labels (or with none, for the
+//! broker-wide total of a per-topic metric). Each series appears once per page. Nothing is allocated per series,
+//! because a large node has a million.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +13,7 @@ use metrics_exporter_prometheus::formatting::{write_help_line, write_type_line};
 
 use ottla_metrics::{HistogramReading, Metric, MetricKind};
 
-/// The text of a page is made in parts of about this size, while it is sent.
+/// A page's text is generated in chunks of about this size while it is being sent.
 const PART_BYTES: usize = 128 << 10;
 
 thread_local! {
@@ -23,7 +24,8 @@ thread_local! {
 /// The series of a scrape. As an iterator, it yields their text.
 #[derive(Default)]
 pub(super) struct SeriesPage {
-    /// The labels of all series as they are printed, and the place of each set. Series that are set in a row share one.
+    /// The printed labels of all series, and the range of each label set in that text. Consecutive series with the same
+    /// labels share one entry.
     text: String,
     labels: Vec<Range<u32>>,
     families: BTreeMap<&'static str, SeriesFamily>,
@@ -31,14 +33,14 @@ pub(super) struct SeriesPage {
 
 /// The series of one metric.
 struct SeriesFamily {
-    /// Its lines of help and type, until they are printed.
+    /// The metric's `HELP` and `TYPE` lines, until they are printed.
     head: String,
     is_counter: bool,
-    /// The index of the labels, and the value.
+    /// The index of each series' label set, and its value.
     series: VecDeque<(u32, f64)>,
 }
 
-/// The page with the series that `set_all` sets.
+/// Returns a page with the series that `set_all` sets.
 pub(super) fn collect(set_all: &mut dyn FnMut()) -> SeriesPage {
     PAGE.take();
     set_all();
@@ -47,7 +49,8 @@ pub(super) fn collect(set_all: &mut dyn FnMut()) -> SeriesPage {
     page
 }
 
-/// Sets one series. Counters are set to their total: they live in the broker, not in the page.
+/// Sets one series. Counters are set to their current total, because their state lives in the broker and not in the
+/// page.
 pub(super) fn set(metric: &Metric, labels: &[&str], value: f64) {
     debug_assert!(labels.is_empty() || labels.len() == metric.labels.len(), "{}", metric.name);
     PAGE.with_borrow_mut(|page| {
@@ -62,8 +65,8 @@ pub(super) fn flag(metric: &Metric, labels: &[&str], holds: bool) {
     set(metric, labels, f64::from(u8::from(holds)));
 }
 
-/// The lines of a histogram. Each reading comes with the value of the metric's label, if that has one; the values are
-/// names from the program and need no escaping.
+/// Renders a histogram. Each snapshot comes with the value of the metric's label, if the metric has one. These values
+/// are names defined in Ottla's code and need no escaping.
 pub(super) fn histogram(metric: &Metric, readings: impl Iterator<Item = (&'static str, HistogramReading)>) -> String {
     let Metric { name, help, .. } = metric;
     let mut page = format!("# HELP {name} {help}\n# TYPE {name} histogram\n");
@@ -81,7 +84,7 @@ pub(super) fn histogram(metric: &Metric, readings: impl Iterator<Item = (&'stati
 }
 
 impl SeriesPage {
-    /// The length of the text that is left.
+    /// The length of the remaining text.
     pub(super) fn text_bytes(&self) -> usize {
         let mut bytes = 0;
         let mut number = String::new();
@@ -107,7 +110,7 @@ impl SeriesPage {
         self.labels.len() as u32 - 1
     }
 
-    /// Orders the series of each metric by their labels, and keeps one of those with the same.
+    /// Sorts each metric's series by their labels, and removes duplicates.
     fn sort(&mut self) {
         let text_of = |index: &u32| part_of(&self.text, &self.labels[*index as usize]);
         let mut order: Vec<u32> = (0..self.labels.len() as u32).collect();

@@ -1,4 +1,4 @@
-//! Metrics of share groups: how far each has come, at its coordinator; deliveries, at the leaders of the partitions.
+//! Share group metrics. The group's coordinator reports its progress, and the partition leaders report deliveries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use ottla_coordinator::group::GroupSummary;
 use ottla_metrics as table;
 use ottla_partitions::share::AcknowledgeType;
 
-/// Asks the share coordinators how far the share groups have come; nothing is known if they take too long.
+/// Queries the share coordinators for the progress of the share groups. Returns nothing on timeout.
 pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<GroupProgress> {
     let requested = groups.iter().filter(|group| !group.shared.is_empty()).map(|group| async move {
         let ids: Vec<TopicIdPartition> = group.shared.iter().map(|shared| shared.id).collect();
@@ -33,7 +33,7 @@ pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<Group
     responses.unwrap_or_default().into_iter().flatten().collect()
 }
 
-/// Sets the metrics of deliveries.
+/// Sets the delivery metrics.
 pub fn collect(services: &Services) {
     let hosted = services.share_groups.all_hosted();
     hosted.iter().for_each(|hosted| deliveries(hosted));
@@ -61,7 +61,7 @@ fn deliveries(hosted: &HostedSharePartition) {
     set(&table::SHARE_ARCHIVED, labels, figures.given_up as f64);
 }
 
-/// Dead letters of each group; its share partitions have the same counts.
+/// Sets each group's dead-letter metrics. All share partitions of a group have the same counts.
 fn letters(hosted: &[Arc<HostedSharePartition>]) {
     let read = |count: &AtomicU64| count.load(Ordering::Relaxed) as f64;
     for of_group in hosted.chunk_by(|one, next| one.key.group == next.key.group) {

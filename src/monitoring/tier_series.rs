@@ -1,8 +1,8 @@
-//! The series of the tier; none without one.
+//! The tiered storage metrics. There are none unless tiered storage is configured.
 //!
-//! Invariant: a partition counts only at its leader, and the bucket as a whole only at the live broker with the lowest
-//! id, so that a sum over all nodes is the truth. As in Kafka, the copies of compacted topics are in no gauge of
-//! topics.
+//! Invariant: only a partition's leader counts that partition, and only the live broker with the lowest id reports the
+//! bucket-wide series, so that a sum over all nodes is correct. As in Kafka, the topic gauges exclude the copies of
+//! compacted topics.
 
 use super::series::set;
 use ottla_admin::tier::{TierMode, TierSizes};
@@ -23,7 +23,7 @@ pub fn collect(services: &Services, image: &ClusterImage) {
     topics.retain(|topic| !matches!(topic.facts.mode, TierMode::Off | TierMode::Copied));
     gauges(&[], &topics);
     topics.iter().for_each(|topic| gauges(&[&topic.name], std::slice::from_ref(topic)));
-    // Counters stay when a leadership goes, and followers read the tier too.
+    // Counters persist after leadership moves, and followers also read from tiered storage.
     for topic in image.topics.iter() {
         for work in COUNTED {
             let counts = meters.of_topic(work, topic.id);

@@ -1,4 +1,4 @@
-//! The accept loop of one listener, which applies the limits on connections and starts a task for each.
+//! The accept loop of one listener, which enforces the connection limits and spawns a task for each connection.
 //!
 //! Invariant: behind a trusted proxy, every per-address limit and the connection itself see only the client's address.
 
@@ -29,7 +29,8 @@ const ACCEPT_WORK: Duration = Duration::from_micros(15);
 
 /// Maximum number of rate-limited connections that wait for a delayed close. Further ones are closed at once.
 const DELAYED_CLOSES_MAX: usize = 1000;
-/// Until its header arrives, a connection counts towards no per-address limit.
+/// The timeout for receiving the PROXY protocol header. Until it arrives, a connection counts towards no per-address
+/// limit.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One listener's accept loop.
@@ -69,7 +70,7 @@ impl Acceptor {
         }
     }
 
-    /// The next connection, as soon as the limits allow it.
+    /// Accepts the next connection as soon as the limits allow it.
     async fn accept(&self, listener: &ClientListener) -> io::Result<(ClientStream, SocketAddr)> {
         let shared = &self.shared;
         let name = &*self.bound.name;
@@ -89,8 +90,8 @@ impl Acceptor {
         Ok(accepted)
     }
 
-    /// Closes a connection above the creation rate of its address after `wait`, so that its client does not connect
-    /// again at once.
+    /// Closes a connection that exceeded its address's connection creation rate. The close is delayed by `wait`, so
+    /// that the client does not reconnect immediately.
     fn close_later(&self, stream: ClientStream, wait: Duration) {
         self.stats.refused.add(1);
         let delayed_closes = Arc::clone(&self.shared.delayed_closes);
@@ -106,7 +107,8 @@ impl Acceptor {
         });
     }
 
-    /// Reads the header in a task of its own. Until then, the connection counts towards `max.connections` only.
+    /// Reads the PROXY protocol header in a separate task. Until it arrives, the connection counts towards
+    /// `max.connections` only.
     fn admit_proxied(self: &Arc<Self>, mut stream: ClientStream, proxy: SocketAddr) {
         let Some(slot) = self.shared.slots.take(&self.bound.name, proxy.ip().to_canonical(), usize::MAX) else {
             return;

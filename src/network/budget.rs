@@ -3,13 +3,14 @@
 //! A request is charged from the arrival of its bytes until its response is written, so a client that announces a large
 //! frame and sends little is charged little. A Produce request is charged for its batches only until they are appended,
 //! because it may then wait for another node. Small frames never wait: the number of connections bounds them. Larger
-//! frames wait for budget before each piece. Half-received frames could then hold the whole budget and deadlock, so one
-//! frame at a time may exceed the limit; that frame has to arrive soon.
+//! frames wait for budget before each chunk. Half-received frames could then hold the whole budget and deadlock, so one
+//! frame at a time may exceed the limit; that frame must arrive within a timeout.
 //!
-//! Slow clients can hold all of that for as long as they like. A frame that has to wait is therefore *lent* its memory
-//! once all of it is in the socket: how long it then takes depends on the broker alone. Loans have their own limit.
+//! Slow clients can hold all of that memory indefinitely. A waiting frame is therefore *lent* its memory once the whole
+//! frame is in the socket buffer, because the remaining time then depends only on the broker. Loans have their own
+//! limit.
 //!
-//! Invariants: used = Σ charges; used ≤ limit + small frames + one piece or one loan per connection + one overdrawn
+//! Invariants: used = Σ charges; used ≤ limit + small frames + one chunk or one loan per connection + one overdrawn
 //! frame. A charge is released when it is dropped.
 
 use std::sync::Arc;
@@ -22,10 +23,10 @@ use ottla_wire::frame::SMALL_FRAME_BYTES;
 
 /// How long a client may hold memory for which other requests wait, without sending or receiving.
 pub(super) const HOLDING_TIMEOUT: Duration = Duration::from_secs(30);
-/// The loans that are being handled may total one part in this many of the limit.
+/// The loans of requests that are being handled may total `limit / LENT_SHARE`.
 const LENT_SHARE: usize = 4;
 
-/// The memory for requests of all connections (`queued.max.request.bytes`). Cheap to clone: clones are one budget.
+/// The request memory of all connections (`queued.max.request.bytes`). Cheap to clone: clones share one budget.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<BudgetState>);
 
@@ -33,7 +34,7 @@ pub struct Budget(Arc<BudgetState>);
 struct BudgetState {
     limit: usize,
     used: AtomicUsize,
-    /// One permit: the right to exceed the limit.
+    /// A single permit, whose holder may exceed the limit.
     overdraft: Arc<Semaphore>,
     freed: Notify,
     /// Frames that wait for `freed`.
@@ -45,18 +46,18 @@ struct BudgetState {
 /// Counts a frame as waiting until it is dropped.
 struct WaitingFrame<'a>(&'a AtomicUsize);
 
-/// Counts a loan against their limit while its request is being handled.
+/// Counts a loan against the limit on loans while its request is being handled.
 pub(super) struct HandledLoan {
     budget: Budget,
     bytes: usize,
 }
 
-/// The bytes that one request is charged with.
+/// The bytes charged to the budget for one request.
 pub struct Charge {
     budget: Budget,
     bytes: usize,
     overdraft: Option<OwnedSemaphorePermit>,
-    /// A connection has one token, so that it has at most one loan.
+    /// The connection's loan token. Each connection has only one, so it has at most one loan.
     pub(super) loan: Option<Arc<()>>,
 }
 
@@ -74,7 +75,7 @@ impl Budget {
         }))
     }
 
-    /// Waits until the loans are below their limit.
+    /// Waits until the total of all loans is within the limit on loans.
     pub(super) async fn may_lend(&self) {
         loop {
             let repaid = self.0.repaid.notified();
@@ -85,12 +86,12 @@ impl Budget {
         }
     }
 
-    /// Bytes charged now.
+    /// The bytes currently charged.
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::Acquire)
     }
 
-    /// The bytes above which large frames wait.
+    /// The limit in bytes above which large frames wait.
     pub fn limit(&self) -> usize {
         self.0.limit
     }
@@ -102,7 +103,7 @@ impl Budget {
 }
 
 impl Charge {
-    /// Raises the charge to `bytes`, at once.
+    /// Raises the charge to `bytes` without waiting.
     pub fn raise_to(&mut self, bytes: usize) {
         let more = bytes.saturating_sub(self.bytes);
         self.budget.0.used.fetch_add(more, Ordering::AcqRel);
@@ -138,7 +139,7 @@ impl Charge {
         }
     }
 
-    /// Lowers the charge to `bytes`, and gives the permit to exceed the limit back.
+    /// Lowers the charge to `bytes`, and releases the permit to exceed the limit.
     pub(super) fn lower_to(&mut self, bytes: usize) {
         let inner = &self.budget.0;
         let less = self.bytes.saturating_sub(bytes);
@@ -157,12 +158,13 @@ impl Charge {
         self.bytes
     }
 
-    /// True if it is large, and frames wait for its budget.
+    /// True if this charge is large and other frames are waiting for the same budget.
     pub(super) fn delays_others(&self) -> bool {
         self.bytes > SMALL_FRAME_BYTES && self.budget.0.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// Call it when its frame is complete, and keep the result until the request has been dispatched.
+    /// Counts this charge's loan, if any, against the limit on loans. Call it when the frame is complete, and keep the
+    /// result until the request has been dispatched.
     pub(super) fn handle_loan(&self) -> Option<HandledLoan> {
         self.loan.as_ref()?;
         self.budget.0.lent.fetch_add(self.bytes, Ordering::AcqRel);

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// The amount of work after which the worker yields.
 const WORK_MAX: Duration = Duration::from_micros(120);
-/// A longer time without work ends a burst.
+/// An idle period longer than this ends a burst.
 const BREAK: Duration = Duration::from_millis(1);
 
 /// The duration of the work in the current burst, and when its last step ended.

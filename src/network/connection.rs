@@ -1,11 +1,11 @@
-//! One connection: frames in, responses out in the order of their requests.
+//! A client connection: reads request frames and writes the responses in request order.
 //!
 //! One task runs two loops. The reader takes a frame, charges the budget, awaits the ordered part of its request and
 //! queues the reply. The writer sends the responses ([`super::response_writer`]).
 //!
-//! Invariants: responses are sent in the order of requests. Backpressure: if a client does not read its responses, its
-//! requests are not read either ([`ReplyQueue::wait_for_capacity`]). When the client closes its side or sends something
-//! malformed, its earlier requests are still answered. A panic ends this connection and no other.
+//! Invariants: responses are sent in request order. Backpressure: if a client does not read its responses, its requests
+//! are not read either ([`ReplyQueue::wait_for_capacity`]). When the client closes its side or sends something
+//! malformed, its earlier requests still get responses. A panic ends this connection and no other.
 
 use std::io;
 use std::pin::pin;
@@ -33,11 +33,12 @@ use ottla_wire::frame::{FrameBuffer, FrameRefused, SMALL_FRAME_BYTES, WINDOW_BYT
 
 /// The timeout for receiving the one frame that may exceed the budget.
 const OVERDRAWN_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout for receiving a frame on loan. Under TLS, its last bytes may still be on their way.
+/// The timeout for receiving a frame whose memory is lent. Under TLS, its last bytes may still be in transit.
 const LENT_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
-/// The largest loan for a Produce request, which returns it at once. Linux lets a socket buffer this much by default.
+/// The largest loan for a Produce request, which repays it immediately. Linux lets a socket buffer this much by
+/// default.
 const PRODUCE_LOAN_BYTES_MAX: usize = 3 << 20;
-/// The longest pause between two looks at the socket of a frame that waits for memory.
+/// The longest interval between two checks of the socket while a frame waits for memory.
 const ARRIVAL_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long the runtime may take to report bytes that are in the socket already.
 const UNREAD_BYTES_TIMEOUT: Duration = Duration::from_millis(100);
@@ -113,7 +114,8 @@ struct RequestReader<'a> {
     backlog: &'a ReplyQueue,
     used: &'a LastUse,
     accepted: Instant,
-    /// True from the first authentication on, or always without SASL. Re-authentication gets no shorter timeout.
+    /// True after the first authentication, and always without SASL. Re-authentication is not subject to the shorter
+    /// authentication timeout.
     is_open: bool,
     stream: &'a SharedStream,
     buffer: FrameBuffer,
@@ -132,7 +134,7 @@ impl RequestReader<'_> {
             }
             // One read may bring thousands of small requests, so the task yields to other connections in between.
             tokio::task::consume_budget().await;
-            // Waiting for queue capacity first ensures that every request that is read can be answered.
+            // Waiting for queue capacity first ensures that every request that is read can get a response.
             self.backlog.wait_for_capacity().await;
             let next = tokio::select! {
                 biased;
@@ -169,7 +171,7 @@ impl RequestReader<'_> {
         self.connection.throttled_until.get(|| self.shared.env.now()).is_some()
     }
 
-    /// Waits until the client is not throttled any more (KIP-219). False if the network stops before.
+    /// Waits until the client is no longer throttled (KIP-219). Returns false if the network stops first.
     async fn throttle_ended(&mut self, mut draining: impl Future<Output = ()> + Unpin) -> bool {
         while let Some(until) = self.connection.throttled_until.get(|| self.shared.env.now()) {
             tokio::select! {
@@ -185,7 +187,8 @@ impl RequestReader<'_> {
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
         let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
         let mut charge: Option<Charge> = None;
-        // Windows are not charged, so they stay small if those of all connections would exceed the budget.
+        // Read windows are not charged to the budget, so they are kept small if all connections' windows together would
+        // exceed it.
         if self.stats.open.value() as usize * WINDOW_BYTES_MAX > self.shared.budget.limit() {
             self.buffer.shrink();
         }
@@ -206,7 +209,8 @@ impl RequestReader<'_> {
                     return Err(ReadEnd::Done);
                 }
             }
-            // The budget that a large frame is charged to depends on its API key, so little is read without that.
+            // The API key determines which budget a large frame is charged to, so only a little is read until the key
+            // is known.
             let is_unknown = self.buffer.is_big() && self.buffer.api_key().is_none();
             let growth = if is_unknown { SMALL_FRAME_BYTES } else { self.buffer.growth() };
             if self.buffer.is_big()
@@ -259,16 +263,16 @@ impl RequestReader<'_> {
         Some(LENT_FRAME_TIMEOUT)
     }
 
-    /// Waits until the rest of the frame is in the socket, and may be lent its memory.
+    /// Waits until the rest of the frame is in the socket buffer and its memory can be lent.
     async fn qualifies_for_loan(&self, api_key: i16, budget: &Budget) {
-        // Other requests keep their memory for as long as the client lets them wait.
+        // Requests other than Produce hold their memory for as long as the client makes them wait.
         let bytes_max = if api_key == PRODUCE { PRODUCE_LOAN_BYTES_MAX } else { WINDOW_BYTES_MAX };
         if self.buffer.missing() > bytes_max {
             return std::future::pending().await;
         }
         let mut pause = Duration::from_millis(1);
         loop {
-            // While the disk holds up the loans, no socket's buffer is enlarged.
+            // While a slow disk delays the repayment of loans, no socket buffer is enlarged.
             budget.may_lend().await;
             if Arc::strong_count(&self.loan_token) == 1 && self.stream.has_received(self.buffer.missing()) {
                 return;

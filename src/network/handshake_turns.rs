@@ -1,4 +1,4 @@
-//! Limits how many TLS handshakes compute at a time.
+//! Limits how many TLS handshakes use the CPU concurrently.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -12,10 +12,10 @@ use tokio::sync::Semaphore;
 use super::bursts::Burst;
 use ottla_base::env::Env;
 
-/// A shorter step of a handshake did no key computation, and is not counted as work.
+/// A handshake step shorter than this did no key computation, and is not counted as work.
 const COMPUTING_MIN: Duration = Duration::from_micros(50);
 
-/// Limits how many handshakes compute at a time.
+/// Limits how many handshakes use the CPU concurrently.
 pub(super) struct HandshakeTurns {
     turns: Semaphore,
     burst: Mutex<Burst>,

@@ -74,7 +74,7 @@ pub fn dispatch_to(services: Arc<Services>) -> Dispatch {
     Arc::new(move |connection, frame| Box::pin(dispatch::dispatch(Arc::clone(&services), connection, frame)))
 }
 
-/// Listeners that are bound and do not accept yet.
+/// Listeners that are bound but do not accept connections yet.
 pub struct Listeners {
     env: Env,
     bound: Vec<(BoundListener, ClientListener)>,
@@ -104,7 +104,7 @@ impl Listeners {
         Ok(Listeners { env: env.clone(), bound, refusals: Arc::new(Refusals::new(env)) })
     }
 
-    /// Name and address of every listener, with the port the system chose if port 0 was asked for.
+    /// The name and address of every listener, with the port that the system chose if port 0 was requested.
     pub fn addresses(&self) -> impl Iterator<Item = (&str, SocketAddr)> {
         self.bound.iter().map(|(bound, _)| (&*bound.name, bound.address))
     }
@@ -125,7 +125,7 @@ impl Listeners {
         self
     }
 
-    /// Has the connections that are refused kept in the table of a broker.
+    /// Records rejected connections in the broker's `refusals` table.
     pub fn reporting_to(self, refusals: &Arc<Refusals>) -> Listeners {
         Listeners { refusals: Arc::clone(refusals), ..self }
     }
@@ -167,7 +167,7 @@ impl Listeners {
     }
 }
 
-/// Listeners that accept, and their connections. Cheap to clone.
+/// The running listeners and their connections. Cheap to clone.
 #[derive(Clone)]
 pub struct Network {
     shared: Arc<NetworkState>,
@@ -180,7 +180,7 @@ impl Network {
         Arc::clone(&self.stats)
     }
 
-    /// Accepts connections on the listeners of brokers, too.
+    /// Starts accepting connections on the broker listeners as well as on the controller listeners.
     pub fn open(&self) {
         self.shared.phase.send_if_modified(|phase| {
             let starting = *phase == NetworkPhase::Starting;
@@ -202,7 +202,7 @@ impl Network {
         self.shared.slots.reconsider();
     }
 
-    /// Stops accepting and reading at once, gives requests in flight up to `grace` to be answered, then closes
+    /// Stops accepting and reading immediately, gives in-flight requests up to `grace` to complete, then closes
     /// everything.
     pub async fn stop(&self, grace: Duration) {
         self.shared.phase.send_replace(NetworkPhase::Draining);

@@ -1,6 +1,6 @@
-//! The limits of connections and requests.
+//! Connection and request limits.
 //!
-//! Invariant: every limit is defined here only; its field names the setting.
+//! Invariant: every limit is defined only here, and the comment on its field names the setting.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,22 +11,23 @@ use ottla_config::Config;
 /// Bytes of requests in flight when `queued.max.request.bytes` is not set; Kafka then has no limit.
 const IN_FLIGHT_BYTES_DEFAULT: usize = 512 << 20;
 
-/// The limits in force.
+/// The effective limits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NetworkLimits {
-    /// `max.connections`: no more are accepted until one ends. Each listener may exceed it by one. When it is lowered,
-    /// the least recently used connections are closed.
+    /// `max.connections`: at this limit, no connection is accepted until one closes. Each listener may exceed it by
+    /// one. When it is lowered, the least recently used connections are closed.
     pub connections_max: usize,
     /// The listener whose connections `max.connections` never closes: the inter-broker listener, if clients have
     /// another one (KIP-402).
     pub protected: Option<String>,
-    /// `max.connections.per.ip`: the next one from the same address is closed at once.
+    /// `max.connections.per.ip`: further connections from the same address are closed immediately.
     pub connections_per_ip_max: usize,
     /// `max.connections.per.ip.overrides`.
     pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// `max.connection.creation.rate`: the listeners together accept no faster.
+    /// `max.connection.creation.rate`: the maximum accept rate of all listeners together.
     pub connections_per_second_max: u32,
-    /// `listener.name.<name>.max.connections` and `….max.connection.creation.rate`, by name. They apply in addition.
+    /// `listener.name.<name>.max.connections` and `….max.connection.creation.rate`, by listener name. They apply in
+    /// addition to the broker-wide limits.
     pub by_listener: BTreeMap<String, ListenerLimits>,
     /// `connections.max.idle.ms`: a connection without traffic for this long is closed; `None` never closes it.
     pub idle_max: Option<Duration>,
@@ -49,7 +50,7 @@ impl ListenerLimits {
 }
 
 impl NetworkLimits {
-    /// The limits that the settings ask for.
+    /// Reads the limits from the configuration.
     pub fn of(config: &Config) -> NetworkLimits {
         let settings = config.broker();
         let count = |setting: i32| usize::try_from(setting).unwrap_or(0);
@@ -86,7 +87,7 @@ impl NetworkLimits {
         self.by_listener.get(name).copied().unwrap_or(ListenerLimits::NONE)
     }
 
-    /// The most connections that `address` may have at a time.
+    /// The maximum number of concurrent connections from `address`.
     pub fn per_ip(&self, address: IpAddr) -> usize {
         self.connections_per_ip_overrides.get(&address).copied().unwrap_or(self.connections_per_ip_max)
     }

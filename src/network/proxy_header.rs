@@ -1,4 +1,4 @@
-//! Reads the PROXY protocol header, version 1 or 2, with which a load balancer names its client.
+//! Reads the PROXY protocol header, version 1 or 2, in which a load balancer passes on the client's address.
 //!
 //! Invariant: no byte after the header is read, because TLS or a Kafka request follows it.
 

@@ -20,12 +20,12 @@ use super::budget::Charge;
 use ottla_base::env::BoxFuture;
 use ottla_wire::reply::Response;
 
-/// Most replies that are queued on one connection; Kafka has one request in flight per connection.
+/// The maximum number of replies queued on one connection. Kafka has one request in flight per connection.
 const REPLIES_MAX: usize = 32;
 /// Bytes of finished responses on one connection above which no further request is read.
 const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 
-/// A reply in the queue. What its request holds stays charged until the response was written.
+/// A reply in the queue. Its request's memory stays charged until the response has been written.
 pub(super) struct PendingReply {
     pub answer: PendingResponse,
     pub charge: Charge,
@@ -40,7 +40,7 @@ pub(super) enum PendingResponse {
 #[derive(Default)]
 pub(super) struct ReplyQueue {
     queued: Mutex<VecDeque<PendingReply>>,
-    /// Replies so far: `written ≤ taken ≤ pushed`.
+    /// Running counts of replies: `written ≤ taken ≤ pushed`.
     pushed: AtomicUsize,
     taken: AtomicUsize,
     written: AtomicUsize,

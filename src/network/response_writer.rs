@@ -1,7 +1,8 @@
 //! The writer of a connection. It awaits the reply at the head of the queue, adds those behind it that are ready, and
-//! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
+//! writes them in one vectored write. Only the head is awaited, so a connection holds at most one large response.
 //!
-//! Invariant: a client whose requests hold memory for which others wait is disconnected, unless it keeps reading.
+//! Invariant: a client is disconnected if it stops reading while its requests hold memory that other requests are
+//! waiting for.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -23,7 +24,7 @@ use ottla_wire::reply::{Outgoing, Response, streamed_parts};
 /// Responses are written as soon as they total this many bytes, or this many buffers.
 const WRITE_BYTES: usize = 256 * 1024;
 const WRITE_PARTS: usize = 64;
-/// While others wait for memory, a client has to take `WRITE_BYTES` of its responses within this time.
+/// While other requests wait for memory, a client must read `WRITE_BYTES` of its responses within this time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the progress of a blocked write is examined.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +41,7 @@ pub(super) struct ResponseWriter<'a> {
 #[derive(Default)]
 struct ReadyResponses {
     outgoing: Outgoing,
-    /// A response with deferred records. It is the last.
+    /// A response with deferred records. It is written last.
     streamed: Option<StreamedResponse>,
     charges: Vec<Charge>,
     finished_bytes: usize,
@@ -90,7 +91,8 @@ impl ResponseWriter<'_> {
         let _ = self.timer.timeout(idle_max, self.stream.shutdown()).await;
     }
 
-    /// Waits for a response. The client chooses how long that takes, so a very large request may not hold up others.
+    /// Waits for a response. The client controls how long that takes, so a very large request is not allowed to block
+    /// others.
     async fn response(&mut self, reply: PendingResponse, charge: &Charge) -> Option<Response> {
         let mut response = match reply {
             PendingResponse::Now(response) => return Some(response),
@@ -135,7 +137,8 @@ impl ResponseWriter<'_> {
         self.supervise(pin!(write), charges).await
     }
 
-    /// Runs `write`, unless the client is idle, or slow while others wait for the memory that it holds.
+    /// Runs `write`, but aborts it if the client is idle, or is slow while other requests wait for the memory that it
+    /// holds.
     async fn supervise(
         &mut self,
         mut write: Pin<&mut impl Future<Output = io::Result<()>>>,
@@ -143,7 +146,8 @@ impl ResponseWriter<'_> {
     ) -> io::Result<()> {
         let env = &self.shared.env;
         let idle_max = self.shared.limits.load().idle_max;
-        // When the client last took anything, and when it last had taken `WRITE_BYTES`, with the bytes written by then.
+        // When the client last read anything, and when it last finished reading `WRITE_BYTES`, each with the bytes
+        // written by then.
         let mut moved = (env.now(), self.stream.written_bytes());
         let mut kept_up = moved;
         loop {

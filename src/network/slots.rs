@@ -45,7 +45,7 @@ struct ClosingCandidate {
     used: Arc<LastUse>,
 }
 
-/// When a connection was last used, and the signal that closes it. The connection shares it.
+/// When a connection was last used, and the signal that closes it. Shared with the connection's task.
 #[derive(Default)]
 pub struct LastUse {
     /// The time of its last request. Relaxed ordering suffices, since the LRU order may be approximate.
@@ -104,7 +104,7 @@ impl Slots {
         }
     }
 
-    /// A slot for a connection from `address`, unless that address has `limit` of them.
+    /// Takes a slot for a connection from `address`, or returns `None` if that address already has `limit` connections.
     pub fn take(&self, listener: &Arc<str>, address: IpAddr, limit: usize) -> Option<ConnectionSlot> {
         let mut open = self.0.open.lock();
         let of_address = open.by_ip.get(&address).copied().unwrap_or(0);

@@ -36,13 +36,13 @@ pub(super) struct BoundListener {
     pub address: SocketAddr,
 }
 
-/// The state of the network. It only moves forward.
+/// The lifecycle phase of the network layer. It only moves forward.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum NetworkPhase {
     /// Only controller listeners accept. Connections to client listeners wait in the kernel's backlog.
     Starting,
     Serving,
-    /// No connection is accepted and no request is read any more; requests in flight are answered.
+    /// No more connections are accepted and no more requests are read; in-flight requests still get responses.
     Draining,
     /// Every connection is closed.
     Closed,
@@ -56,16 +56,17 @@ pub(super) struct NetworkState {
     pub quotas: Arc<Quotas>,
     pub refusals: Arc<Refusals>,
     pub slots: Slots,
-    /// Connections above the creation rate of their address that are not closed yet.
+    /// The number of connections that exceeded their address's creation rate and are waiting for a delayed close.
     pub delayed_closes: Arc<AtomicUsize>,
     pub handshakes: HandshakeTurns,
     pub rejection_lines: AuditLimit,
     pub budget: Budget,
-    /// For large fetches and requests to controllers. Produce requests may hold all of `budget` until those are served.
+    /// A separate budget for large Fetch requests and requests to controllers, because Produce requests may hold all of
+    /// `budget` until those are served.
     pub fetch_budget: Budget,
     pub rate: ConnectionRate,
     pub next_id: AtomicU64,
-    /// When serving began: the zero of [`super::slots::LastUse`].
+    /// When serving began. Times in [`super::slots::LastUse`] are relative to this instant.
     pub began: Instant,
     pub phase: watch::Sender<NetworkPhase>,
 }

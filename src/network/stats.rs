@@ -17,7 +17,7 @@ impl Counter {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Takes away from it.
+    /// Subtracts `count` from the counter.
     pub fn subtract(&self, count: u64) {
         self.0.fetch_sub(count, Ordering::Relaxed);
     }
@@ -33,7 +33,7 @@ pub struct ListenerStats {
     pub listener: Arc<str>,
     /// Connections that are open now.
     pub open: Counter,
-    /// Connections that were accepted, refused ones not included.
+    /// Connections that were accepted, excluding rejected ones.
     pub accepted: Counter,
     /// Connections that were rejected, because their address has too many or opens them too fast.
     pub refused: Counter,

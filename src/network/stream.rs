@@ -22,14 +22,15 @@ use super::stats::ListenerStats;
 use ottla_base::env::Duplex;
 use ottla_base::env::client_socket::{ClientSocket, ClientStream};
 
-/// No mark is set for fewer missing bytes: they mostly arrive in one piece, which is not worth two system calls.
+/// No low-water mark is set when fewer bytes than this are missing: they usually arrive in one piece, so it is not
+/// worth two system calls.
 const MARK_BYTES_MIN: usize = 8 * 1024;
-/// The highest mark, so that a large frame is read and decrypted while its rest is still arriving.
+/// The highest low-water mark, so that a large frame is read and decrypted while the rest of it is still arriving.
 const MARK_BYTES_MAX: usize = 128 * 1024;
 /// The most plaintext that TLS holds after it has decrypted a record.
 const TLS_RECORD_BYTES: usize = 16 * 1024;
 
-/// The task of the connection uses it, and so do the threads that send files. The lock is never held during disk I/O.
+/// A stream shared by the connection's task and the threads that send files. The lock is never held during disk I/O.
 pub(super) struct SharedStream {
     marked: Mutex<MarkedStream>,
     socket: Option<ClientSocket>,
@@ -67,7 +68,7 @@ impl SharedStream {
         let withheld = self.marked.lock().stream.withheld_bytes();
         let has_received = socket.unread_bytes() + withheld + decrypted >= missing;
         if !has_received {
-            // Failure leaves a mark that the next read corrects.
+            // A failure leaves a stale low-water mark, which the next read corrects.
             let _ = self.wake_for(missing);
         }
         has_received
@@ -85,7 +86,8 @@ impl SharedStream {
         read.await
     }
 
-    /// Lets the reader sleep until `awaited` bytes have arrived. Fails only if the mark stays too high.
+    /// Sets the low-water mark so that the reader sleeps until `awaited` bytes have arrived. Fails only if the mark
+    /// stays too high.
     fn wake_for(&self, awaited: usize) -> io::Result<()> {
         let MarkedStream { stream, low_water_mark } = &mut *self.marked.lock();
         let mark = match awaited.saturating_sub(stream.withheld_bytes()) {
@@ -107,7 +109,7 @@ impl SharedStream {
         self.marked.lock().low_water_mark > 1
     }
 
-    /// Writes as much as the stream takes at once, which is at least one byte.
+    /// Writes as many bytes as the stream accepts in one call, which is at least one.
     pub(super) async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         self.counted(poll_fn(|context| Pin::new(&mut self.marked.lock().stream).poll_write(context, bytes)).await?)
     }

@@ -1,9 +1,9 @@
 //! Sends a response that has deferred records.
 //!
-//! A range of a file is sent by the threads of its data directory: with `sendfile`, or in small pieces under TLS. Any
-//! other records, and a range that is no longer cached and verified, are read again here.
+//! A file range is sent by the threads of its data directory: with `sendfile`, or in small chunks under TLS. Any other
+//! records, and a range that is no longer cached and verified, are read again here.
 //!
-//! Invariant: while memory is short, a connection that waits for its client keeps only a small part of what it read.
+//! Invariant: while memory is low, a connection that waits for its client keeps only a small part of what it read.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -22,27 +22,27 @@ use ottla_base::deferred_records::{DeferredRecords, ResponsePart, VerifiedRange}
 use ottla_base::env::{Env, SenderThreads};
 use ottla_base::memory::RecordMemory;
 
-/// The most bytes of one `sendfile`. Their pages are looked up before each call.
+/// The maximum bytes per `sendfile` call. Their pages are looked up before each call.
 const SENT_BYTES_MAX: usize = 256 << 10;
-/// What a connection copies at a time under TLS, and keeps of small batches while it waits.
+/// The bytes that a connection copies at a time under TLS, and that it keeps of a small batch while it waits.
 const PIECE_BYTES: usize = 64 << 10;
-/// A slow client causes a large batch to be read at most this often.
+/// The maximum number of times that a large batch is read because of a slow client.
 const READS_MAX: usize = 16;
-/// A client that takes nothing for this time keeps no more than a piece.
+/// If a client reads nothing for this long, its connection keeps at most `PIECE_BYTES`.
 const PARKED_AFTER: Duration = Duration::from_secs(5);
 /// How often a response that waits for a data directory checks whether a range was revoked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The most buffers that the kernel takes in one call.
+/// The maximum number of buffers that the kernel accepts in one call.
 const SLICES_MAX: usize = 1024;
 
-/// What is left to send.
+/// The unsent parts of a response.
 pub(super) struct StreamedResponse {
     parts: VecDeque<ResponsePart>,
     /// The bytes of the first part that were sent, if it is deferred.
     sent: usize,
 }
 
-/// Ends a task that is still sending when its connection closes.
+/// Aborts a task that is still sending when its connection closes.
 struct SendingTask<'a> {
     task: Option<JoinHandle<()>>,
     stream: &'a SharedStream,
@@ -83,7 +83,7 @@ impl StreamedResponse {
         let (report, mut outcome) = oneshot::channel();
         let shared = stream.clone();
         let threads = range.threads().clone();
-        // The socket keeps the pages of the ranges that were sent, so those count too.
+        // The socket still references the pages of ranges that were already sent, so those ranges are checked too.
         let ranges: Vec<_> = self.parts.iter().filter_map(range_of).collect();
         stream.release_writer();
         let task = range.threads().spawn(async move {
@@ -143,8 +143,8 @@ impl StreamedResponse {
         Ok(())
     }
 
-    /// Has all records read again, which verifies them and reports a fault of the disk. To read only the next ones
-    /// would reload evicted pages of the others, and those would then pass for verified.
+    /// Forces all records to be read again, which verifies them and reports any disk fault. Reading only the next ones
+    /// would reload evicted pages of the others, and those pages would then be mistaken for verified.
     fn forget_ranges(&mut self) {
         for part in &mut self.parts {
             if let ResponsePart::Deferred(records) = part {
@@ -153,7 +153,7 @@ impl StreamedResponse {
         }
     }
 
-    /// Writes some of the buffers that come first.
+    /// Writes some of the in-memory buffers at the front of the response.
     async fn write_buffers(&mut self, stream: &SharedStream) -> io::Result<()> {
         let buffers = self.parts.iter().take(SLICES_MAX).map_while(|part| match part {
             ResponsePart::Bytes(bytes) => Some(IoSlice::new(bytes)),
@@ -179,7 +179,7 @@ impl StreamedResponse {
     }
 }
 
-/// Reads `records` again, and sends some of them from byte `from` on. Returns how many bytes.
+/// Reads `records` again, and sends some of them, starting at byte `from`. Returns the number of bytes sent.
 async fn send_loaded(
     env: &Env,
     stream: &SharedStream,

@@ -1,8 +1,8 @@
-//! Connections over pipes in memory, with a clock that stands still: no test sleeps.
+//! Tests of connections over in-memory pipes, with a paused clock, so that no test sleeps.
 //!
-//! A frame says what is to become of it: `now`, `silent`, `close`, `panic`, `park` (answered when the test says so),
-//! `sleep <ms>`, `throttle <ms>` or `big <bytes>`. Every answer repeats its frame, or has the bytes
-//! that were asked for.
+//! A frame's content selects how it is handled: `now`, `silent`, `close`, `panic`, `park` (completed when the test says
+//! so), `sleep <ms>`, `throttle <ms>` or `big <bytes>`. Every response echoes its frame, or has the requested number of
+//! bytes.
 
 mod pieces;
 mod stalls;

@@ -1,4 +1,4 @@
-//! `storage format --add-scram`: SCRAM credentials that a cluster begins with (KIP-900).
+//! `storage format --add-scram`: the initial SCRAM credentials of a cluster (KIP-900).
 //!
 //! Invariant: errors never show a password.
 
@@ -12,7 +12,7 @@ use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, Scr
 
 const FORM: &str = "expected SCRAM-SHA-256=[name=USER,password=PASSWORD], optionally with iterations and salt";
 
-/// The record of one credential, as `SCRAM-SHA-512=[name=admin,password=secret,iterations=8192]`.
+/// Parses one credential, such as `SCRAM-SHA-512=[name=admin,password=secret,iterations=8192]`, into a metadata record.
 pub fn scram_record(env: &Env, text: &str) -> Result<MetadataRecord, String> {
     let refused = |why: &str| format!("--add-scram: {why}");
     let (name, options) = text.split_once('=').ok_or_else(|| refused(FORM))?;

@@ -1,4 +1,4 @@
-//! A locked data directory with what is needed to name things in it.
+//! Helpers for finding and locking data directories, and for resolving the names of the partitions in them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const AGAIN: &str = "Run `ottla import` or `ottla restore-cluster` again";
 /// The entries that an otherwise empty data directory may have.
 pub(super) const HARMLESS: [&str; 2] = [".lock", "lost+found"];
 
-/// The data directories that `paths` name: themselves, or those in a backup.
+/// Resolves `paths` to data directories. A path to a backup expands to the directories in that backup.
 pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for path in paths {
@@ -57,7 +57,7 @@ pub fn is_encrypted(paths: &[PathBuf]) -> bool {
     found.iter().any(|path| path.join(RING_NOTE_FILE).exists())
 }
 
-/// Where a node with these settings has its keys.
+/// Returns the key locations for a node with this configuration.
 pub fn key_settings(config: &Config) -> KeySettings {
     let broker = config.broker();
     let keys = KeySettings::new(broker.root_key_source(), &broker.ottla_encryption_key_ring);
@@ -92,7 +92,7 @@ pub(super) fn metadata(
     Ok(Some(stored))
 }
 
-/// Names partitions by the newest image.
+/// Resolves partition names using the newest metadata image.
 #[derive(Clone, Default)]
 pub(super) struct Names(pub Arc<ClusterImage>);
 

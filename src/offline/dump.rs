@@ -1,6 +1,6 @@
-//! `ottla dump`: what data directories hold, readable; in spirit Kafka's `DumpLogSegments`.
+//! `ottla dump`: prints the contents of data directories in readable form, similar to Kafka's `DumpLogSegments`.
 //!
-//! Invariant: no secret of the metadata is printed, because people paste this output into reports.
+//! Invariant: secrets in the metadata are never printed, because people paste this output into reports.
 
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub struct DumpRequest {
     pub topic: Option<String>,
     /// Only this partition of each topic.
     pub partition: Option<i32>,
-    /// Only batches with an offset in it.
+    /// Only batches that contain an offset in this range.
     pub offsets: Range<Offset>,
     /// Every record, not only batches.
     pub records: bool,
@@ -39,13 +39,13 @@ pub struct DumpRequest {
     pub json: bool,
 }
 
-/// Gives every line to `print` until it returns false. The error says why a directory cannot be read; damage to single
-/// batches is printed where it is.
+/// Passes every line to `print` until it returns false. The error explains why a directory cannot be read. Damage to
+/// individual batches is reported inline.
 pub fn dump(request: &DumpRequest, print: &mut dyn FnMut(&str) -> bool) -> Result<(), String> {
     dump_with_keys(request, &KeySettings::default(), print)
 }
 
-/// As [`dump`], for directories that may be encrypted. Batches are printed as they are once they are decrypted.
+/// Like [`dump`], for directories that may be encrypted. Batches are printed in decrypted form.
 pub fn dump_with_keys(
     request: &DumpRequest,
     keys: &KeySettings,
@@ -84,13 +84,13 @@ pub fn dump_with_keys(
 struct Dump<'a> {
     request: &'a DumpRequest,
     print: &'a mut dyn FnMut(&str) -> bool,
-    /// That of the directory that is being printed.
+    /// The key ring of the directory that is being printed.
     ring: Option<KeyRing>,
     has_found_topic: bool,
     ended: bool,
 }
 
-/// A log that was asked for.
+/// A log selected for dumping.
 struct NamedLog {
     number: LogNumber,
     state: LogState,
@@ -227,7 +227,7 @@ impl Dump<'_> {
         }
     }
 
-    /// The plain batch of a stored one, its header, and the id of the key that encrypted it.
+    /// Decrypts a stored batch. Returns the plaintext batch, its header, and the ID of the key that encrypted it.
     fn opened(&self, log: &NamedLog, stored: Bytes) -> Result<(Bytes, BatchHeader, Option<String>), String> {
         let key = envelope::key_id(&stored).map(|id| format!("{id:016x}"));
         let bytes = envelope::open(self.ring.as_ref(), log.state.id, stored).map_err(|e| e.to_string())?;
@@ -237,7 +237,7 @@ impl Dump<'_> {
 
     fn records(&mut self, log: &NamedLog, header: &BatchHeader, bytes: &Bytes) {
         let offsets = self.request.offsets.start..=self.request.offsets.end.saturating_sub(1);
-        // The line of the batch has said what is wrong with it.
+        // The batch's own output line has already reported any error.
         _ = ottla_records::visit_records(bytes, &RecordChoice { offsets, record_bytes_max: usize::MAX }, |record| {
             self.record(log, header, &record);
             if self.ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -359,7 +359,7 @@ impl Dump<'_> {
     }
 }
 
-/// A record of the metadata without its secrets.
+/// Formats a metadata record, hiding its secrets.
 fn metadata_record(record: &MetadataRecord) -> String {
     match record {
         // As in DescribeConfigs, an unknown key may be the password of a plugin.
@@ -375,7 +375,7 @@ fn metadata_record(record: &MetadataRecord) -> String {
     }
 }
 
-/// A record of a coordinator, decoded.
+/// Decodes and formats a coordinator record.
 fn coordinator_record(log: &NamedLog, record: &Record) -> Option<String> {
     let key = record.key.as_ref()?;
     let value = record.value.as_deref();
@@ -395,7 +395,7 @@ fn coordinator_record(log: &NamedLog, record: &Record) -> Option<String> {
     })
 }
 
-/// Text as it is, other bytes in hexadecimal, nothing as `null`.
+/// Formats text unchanged, other bytes as hexadecimal, and `None` as `null`.
 fn shown(bytes: Option<&Bytes>) -> String {
     match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
         None => "null".into(),

@@ -1,8 +1,8 @@
 //! Kafka's features and releases, as its storage tool knows them (`MetadataVersion`, `Feature`; KIP-584, KIP-1022).
 //!
-//! Facts of Kafka 4.4, whatever this broker supports of them. Pure.
+//! The tables describe Kafka 4.4, regardless of what this broker supports. Pure.
 
-/// The feature that releases are named by.
+/// The feature whose levels correspond to releases.
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of the newest stable release.
@@ -51,7 +51,7 @@ const fn level(level: i16, since: i16) -> Level {
     Level { level, since, depends_on: &[] }
 }
 
-/// One of Kafka's features beside `metadata.version`; levels rise.
+/// A Kafka feature other than `metadata.version`, with its levels in ascending order.
 pub struct Feature {
     pub name: &'static str,
     pub levels: &'static [Level],
@@ -75,7 +75,7 @@ impl Feature {
         FEATURES.iter().find(|feature| feature.name == name)
     }
 
-    /// The level that a cluster of this metadata version begins with.
+    /// The initial level for a cluster with this metadata version.
     pub fn default_at(&self, metadata_version: i16) -> i16 {
         let reached = self.levels.iter().take_while(|level| level.since <= metadata_version);
         reached.last().map_or(0, |level| level.level)
@@ -86,13 +86,13 @@ impl Feature {
     }
 }
 
-/// A metadata version by its Kafka name: `4.4-IV2`; `None` if there is no such level.
+/// Returns Kafka's name for a metadata version, such as `4.4-IV2`, or `None` if there is no such level.
 pub fn version_name(level: i16) -> Option<String> {
     let (_, release, interim) = VERSIONS.iter().find(|(known, ..)| *known == level)?;
     Some(format!("{release}-IV{interim}"))
 }
 
-/// The level that a release stands for: `3.8`, `3.8.1`, `3.8-IV0`. The error is Kafka's sentence.
+/// Parses a release, such as `3.8`, `3.8.1` or `3.8-IV0`, into its level. The error message matches Kafka's.
 pub fn parse_release(text: &str, unstable: bool) -> Result<i16, String> {
     let key = text.splitn(3, '.').take(2).collect::<Vec<_>>().join(".");
     let names = |(_, release, interim): &&(i16, &str, u8)| *release == key || format!("{release}-IV{interim}") == key;

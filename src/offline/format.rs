@@ -1,8 +1,8 @@
-//! `ottla storage format` and `info`: what Kafka's storage tool does to data directories.
+//! `ottla storage format` and `info`: the equivalents of Kafka's storage tool commands.
 //!
-//! Sentences are Kafka's (`StorageTool`, `Formatter`). Invariants: everything is checked before anything is written; a
-//! directory's identity is written last, so one whose formatting broke off is not formatted. The levels chosen here are
-//! what a new cluster begins with, and so what clients see.
+//! The messages match Kafka's (`StorageTool`, `Formatter`). Invariants: everything is checked before anything is
+//! written. A directory's identity is written last, so a directory whose formatting was interrupted counts as
+//! unformatted. The levels chosen here are a new cluster's initial levels, and therefore what clients see.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,10 +23,10 @@ use ottla_storage::survey::Survey;
 
 const KRAFT_VERSION: &str = "kraft.version";
 
-/// Who forms the first quorum.
+/// How the initial quorum is specified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Quorum {
-    /// Nothing was said.
+    /// No quorum option was given.
     Unsaid,
     Standalone,
     NoInitialControllers,
@@ -34,12 +34,12 @@ pub enum Quorum {
     Initial(String),
 }
 
-/// What a format command asks for.
+/// The options of a format command.
 pub struct FormatRequest {
     pub cluster_id: String,
     pub node_id: i32,
     pub log_dirs: Vec<PathBuf>,
-    /// The node has the controller role: it holds the metadata log, and says who forms the first quorum.
+    /// The node has the controller role: it holds the metadata log, and specifies the initial quorum.
     pub is_controller: bool,
     /// `controller.quorum.voters` has a value.
     pub static_voters: bool,
@@ -60,11 +60,12 @@ pub struct FormatRequest {
 struct Beginning {
     levels: BTreeMap<String, i16>,
     credentials: Vec<MetadataRecord>,
-    /// The first voters and their directories, this node's among them; none if they are a setting or elsewhere.
+    /// The initial voters and their directories, including this node. Empty if the voters come from a setting or from
+    /// another node.
     voters: BTreeMap<VoterId, Member>,
 }
 
-/// Formats; gives what to print. The error is for the operator.
+/// Formats the directories, and returns the text to print. The error is a message for the operator.
 pub fn format(env: &Env, request: &FormatRequest) -> Result<String, String> {
     format_with_keys(env, request, &KeySettings::default())
 }
@@ -106,7 +107,7 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
     }
     let mut text = format!("Bootstrap metadata: {}\n", shown(levels));
     let home = metadata_home(&request.log_dirs)?;
-    // The keys may be refused, and then no directory must be formatted.
+    // The keys may be rejected, in which case no directory may be formatted.
     unformatted.sort_by_key(|path| keys.root_source.is_some() && Some(*path) != home);
     for path in unformatted {
         let is_home = Some(path) == home;
@@ -123,7 +124,7 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
     Ok(text)
 }
 
-/// The directory that holds the metadata, or else the first that the settings name. Unknown during a restore.
+/// Returns the directory that holds the metadata, or else the first configured directory. Fails during a restore.
 fn metadata_home(directories: &[PathBuf]) -> Result<Option<&PathBuf>, String> {
     directories.iter().try_for_each(|path| check_restore_finished(path))?;
     for path in directories {
@@ -166,7 +167,7 @@ fn check(path: &Path, what: &str, expected: &str, read: &str) -> Result<(), Stri
     Err(format!("Invalid {what} in: {}. Expected {expected}, but read {read}", file.display()))
 }
 
-/// The voters that a dynamic quorum begins with. A voter of its own quorum has the directory `home_id`.
+/// Returns the initial voters of a dynamic quorum. A standalone voter uses the directory ID `home_id`.
 fn first_voters(request: &FormatRequest, home_id: KafkaUuid) -> Result<BTreeMap<VoterId, Member>, String> {
     if request.static_voters && matches!(request.quorum, Quorum::Standalone | Quorum::Initial(_)) {
         return Err("You cannot specify controller.quorum.voters and format the node with --initial-controllers or \
@@ -193,7 +194,7 @@ fn first_voters(request: &FormatRequest, home_id: KafkaUuid) -> Result<BTreeMap<
     }
 }
 
-/// The voters in `id@host:port:directory,...`: each node once, and this node among them.
+/// Parses `id@host:port:directory,...`. Each node must appear only once, and this node must be included.
 fn initial_voters(controllers: &str, request: &FormatRequest) -> Result<BTreeMap<VoterId, Member>, String> {
     let listener = request.endpoints.first().map_or("CONTROLLER", |(listener, ..)| listener);
     let mut voters = BTreeMap::new();
@@ -270,7 +271,8 @@ fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
                 feature.name
             ));
         }
-        // What was not asked for begins as far as this broker goes.
+        // A feature that was not specified starts at its default level, capped at the highest that this broker
+        // supports.
         levels.insert(feature.name.to_owned(), level.unwrap_or(default.min(max)));
     }
     for feature in features::FEATURES {
@@ -302,7 +304,7 @@ fn check_level(feature: &Feature, requested: Option<i16>, request: &FormatReques
     Ok(())
 }
 
-/// The levels as Kafka prints the records they become.
+/// Formats the levels in the way that Kafka prints the corresponding records.
 fn shown(levels: &BTreeMap<String, i16>) -> String {
     let record = |(name, level): (&String, &i16)| {
         format!("ApiMessageAndVersion(FeatureLevelRecord(name='{name}', featureLevel={level}) at version 0)")

@@ -1,8 +1,9 @@
-//! The rows and batches of one data directory, checked against each other.
+//! Cross-checks the rows and batches of one data directory.
 //!
-//! What must hold is what `docs/internals/formats.md` says and `storage/` relies on: every row decodes; a batch is the
-//! one its row names, with the right checksums and records that can be read; batches follow each other from the log's
-//! start to its end (with gaps only where keys are compacted), each in the leader epoch that the history names.
+//! The checks cover what `docs/internals/formats.md` specifies and `storage/` relies on. Every row decodes. Each batch
+//! is the one that its row references, with valid checksums and readable records. Batches are contiguous from the log's
+//! start to its end (with gaps only where keys are compacted), and each has the leader epoch that the epoch history
+//! gives for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -27,31 +28,31 @@ use ottla_storage::retention::Chunk;
 use ottla_storage::rewrite_progress::RewriteProgress;
 use ottla_storage::state::{self, LogRole, LogState};
 
-/// A log as its small rows describe it.
+/// A log as described by its state rows.
 struct DescribedLog {
     number: LogNumber,
     state: LogState,
     name: String,
     epochs: Epochs,
     chunks: Vec<Chunk>,
-    /// By the offset of the marker.
+    /// Keyed by the offset of the abort marker.
     aborted: BTreeMap<Offset, AbortedTransaction>,
     /// Offsets may be missing between batches, because keys are compacted or were once.
     compacted: bool,
 }
 
-/// Checks everything below the `records` folder that is not RocksDB's or the value log's own business.
+/// Checks everything under the `records` directory, except the internals of RocksDB and the value log.
 pub(super) struct LogCheck<'a> {
     pub frozen: &'a Frozen,
-    /// The folder that rows are in.
+    /// The directory that holds the rows.
     pub rows: PathBuf,
     pub names: &'a Names,
     pub ring: Option<&'a KeyRing>,
-    /// Encrypted batches are not opened, because the keys are not at hand.
+    /// Encrypted batches are not decrypted, because the keys are unavailable.
     pub skips_envelopes: bool,
     pub findings: &'a mut Vec<Finding>,
     pub counts: &'a mut Counts,
-    /// Grows by every batch that is read.
+    /// Increased by the size of every batch that is read.
     pub read_bytes: &'a AtomicU64,
 }
 
@@ -79,7 +80,7 @@ impl LogCheck<'_> {
         self.findings.push(finding);
     }
 
-    /// Every log with its small rows; rows that do not decode are reported.
+    /// Loads every log with its state rows, and reports rows that do not decode.
     fn logs(&mut self) -> Result<BTreeMap<LogNumber, DescribedLog>, StorageFailure> {
         let mut logs = BTreeMap::new();
         let mut broken = Vec::new();
@@ -147,7 +148,7 @@ impl LogCheck<'_> {
         Ok(logs)
     }
 
-    /// Reports the rows of logs that are only decoded, and are malformed.
+    /// Decodes the log rows that need no further checks, and reports the malformed ones.
     fn other_rows(&self, broken: &mut Vec<String>) -> Result<(), StorageFailure> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Role), &mut |row| {
             if LogRole::decode(row.value).is_none() {
@@ -173,7 +174,7 @@ impl LogCheck<'_> {
         })
     }
 
-    /// The number that the next log gets.
+    /// Checks the format row, and returns the number that the next log will get.
     fn format_row(&self, broken: &mut Vec<String>) -> Result<Option<LogNumber>, StorageFailure> {
         let mut next = None;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Format), &mut |row| {
@@ -291,7 +292,7 @@ impl LogCheck<'_> {
         found.extend(found.is_empty().then(|| miscounted(rows, log, &chunks, &chunk_bytes)).flatten());
         let state = &log.state;
         let reached = next.unwrap_or(state.log_start);
-        // A log whose records are all deleted has no batch; after a damaged one nothing is known.
+        // A log whose records were all deleted has no batches. After a damaged batch, the end is unknown.
         if found.is_empty() && reached < state.log_end && !log.compacted {
             let missing = (reached.max(state.log_start), state.log_end - 1);
             let finding = Finding::damage(rows, None, "the batches at the end of the log are missing");
@@ -301,7 +302,7 @@ impl LogCheck<'_> {
         Ok(())
     }
 
-    /// Batches of logs that are gone: harmless, and worth a note.
+    /// Reports batches left over from deleted logs. They are harmless, but worth a note.
     fn leftovers(&mut self, known: &BTreeSet<LogNumber>) -> Result<(), StorageFailure> {
         let mut left: BTreeMap<LogNumber, u64> = BTreeMap::new();
         let (first, end) = keys::all_batches();
@@ -321,7 +322,8 @@ impl LogCheck<'_> {
     }
 }
 
-/// The first chunk whose batches do not have the bytes that it says. One with deleted records may have fewer.
+/// Finds the first chunk whose recorded size differs from the total of its batches. A chunk with deleted records may
+/// have fewer bytes.
 fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64]) -> Option<Finding> {
     let is_wrong =
         |(chunk, bytes): &(&&Chunk, &u64)| chunk.base_offset >= log.state.log_start && chunk.bytes != **bytes;
@@ -330,7 +332,7 @@ fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64])
     Some(Finding::damage(rows, None, what).of_partition(&log.name, Some((chunk.base_offset, chunk.next_offset - 1))))
 }
 
-/// Checks the batches of one log, and remembers those whose keys were retired: that is no damage.
+/// Checks the batches of one log, and tracks those whose keys were retired, which does not count as damage.
 struct BatchOpener<'a> {
     ring: Option<&'a KeyRing>,
     skips: bool,
@@ -340,7 +342,7 @@ struct BatchOpener<'a> {
 }
 
 impl BatchOpener<'_> {
-    /// Reads a batch and checks that it is one, and the one its row names. Returns its header as it is stored.
+    /// Reads a batch, and checks that it is valid and is the one that its row references. Returns its header as stored.
     fn sound(&mut self, frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
         if !frozen.is_within_a_group(batch) {
             return Err("the batch's index entry points to data that is damaged or was not completely written".into());
@@ -367,7 +369,7 @@ impl BatchOpener<'_> {
     }
 }
 
-/// The plain batch of a stored one, checked from its first to its last byte.
+/// Decrypts a stored batch if necessary, and validates it in full.
 pub(super) fn open_batch(
     ring: Option<&KeyRing>,
     id: TopicIdPartition,
@@ -381,7 +383,7 @@ pub(super) fn open_batch(
     Ok((check_batch(&batch, base)?, batch))
 }
 
-/// Checks one plain batch from its first to its last byte.
+/// Validates a plaintext batch in full.
 pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, String> {
     let header = check_frame(bytes, base)?;
     match ottla_records::find_disorder(bytes).map_err(|error| error.to_string())? {
@@ -390,7 +392,7 @@ pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, St
     }
 }
 
-/// Checks all of a stored batch but its records.
+/// Validates everything in a stored batch except its records.
 fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     if header.base_offset != base || header.size_bytes() != bytes.len() {
@@ -409,7 +411,7 @@ fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
     Ok(header)
 }
 
-/// What is wrong with where a sound batch stands in its log, after one that ended before `next`.
+/// Reports problems with a valid batch's position in its log. `next` is the offset after the previous batch.
 fn out_of_place(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) -> Vec<String> {
     let state = &log.state;
     let mut wrong = Vec::new();
@@ -448,9 +450,9 @@ fn out_of_place(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) 
     wrong
 }
 
-/// What is wrong with the row of a transaction that the log says was aborted.
+/// Reports a missing or wrong row for a transaction that the log shows as aborted.
 fn missing_row(log: &DescribedLog, aborted: &AbortedTransaction) -> Option<String> {
-    // It may have begun before the first batch that is left.
+    // The transaction may have begun before the first remaining batch.
     let is_known =
         |row: &AbortedTransaction| row.producer_id == aborted.producer_id && row.first_offset <= aborted.first_offset;
     let first = aborted.first_offset;

@@ -1,7 +1,8 @@
-//! `ottla recover`: a stopped node becomes the only voter of its cluster, or gets ready to join the node that did.
+//! `ottla recover`: makes a stopped node the only voter of its cluster, or prepares it to join a node that was
+//! recovered this way.
 //!
-//! Invariants: nothing is written before [`Rescue::carry_out`]; the directories stay locked from the first look to the
-//! last write; the metadata as it was stays in a folder beside the new one; no record is deleted.
+//! Invariants: nothing is written before [`Rescue::carry_out`]. The directories stay locked from the first read to the
+//! last write. The old metadata is kept in a directory next to the new metadata. No record is deleted.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -23,21 +24,21 @@ use ottla_storage::findings::Severity;
 use ottla_storage::meta_store::RocksMetaStore;
 use ottla_storage::survey::Survey;
 
-/// Most topics that one line of the plan names.
+/// The maximum number of topics listed on one line of the plan.
 const NAMED_MAX: usize = 10;
 
-/// What becomes of the node.
+/// The node's role after recovery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RescueKind {
     /// It is the only voter, and the other brokers keep their replicas.
     OnlyVoter,
-    /// It is a cluster of its own.
+    /// It becomes a single-node cluster.
     Alone,
     /// It takes its metadata from the other controllers.
     Rejoin,
 }
 
-/// What a recover command asks for, and the settings of its node.
+/// The options of a recover command, and the settings of its node.
 pub struct RecoverRequest {
     pub kind: RescueKind,
     pub node: BrokerId,
@@ -52,22 +53,22 @@ pub struct RecoverRequest {
     pub endpoints: Vec<(String, String, u16)>,
 }
 
-/// A recovery that has been examined and may be carried out.
+/// A recovery that has been validated and is ready to run.
 pub struct Rescue {
     env: Env,
     request: RecoverRequest,
-    /// Each with its identity.
+    /// The locked directories, each with its identity.
     directories: Vec<LockedDir>,
     /// The index of the directory with the metadata.
     home: usize,
-    /// Empty if there is none, or if it cannot be read and is to be set aside.
+    /// Empty if there is no metadata, or if it cannot be read and will be moved aside.
     stored: StoredMetadata,
     recovery: Recovery,
     ring: Option<KeyRing>,
 }
 
 impl Rescue {
-    /// Locks and reads the directories. The error is a sentence for the operator.
+    /// Locks and reads the directories. The error is a message for the operator.
     pub fn examine(env: &Env, request: RecoverRequest) -> Result<Rescue, String> {
         Rescue::examine_with_keys(env, request, &KeySettings::default())
     }
@@ -175,7 +176,7 @@ impl Rescue {
         lines.join("\n")
     }
 
-    /// How new the metadata is: operators compare this line between nodes.
+    /// Describes how recent the metadata is. Operators compare this line between nodes.
     fn state(&self) -> String {
         let node = self.request.node;
         let image = &self.stored.image;
@@ -200,7 +201,7 @@ impl Rescue {
         state + "."
     }
 
-    /// Changes the directories, tells `progress` of each step, and returns what to do next. Blocking.
+    /// Modifies the directories, reports each step to `progress`, and returns the next steps. Blocking.
     pub fn carry_out(self, progress: impl Fn(&str)) -> Result<String, String> {
         let home = &self.directories[self.home];
         let folder = home.path.join("metadata");
@@ -250,7 +251,7 @@ impl Rescue {
         Ok(self.next_steps())
     }
 
-    /// This node as its settings make it a voter.
+    /// This node's voter entry, according to its settings.
     fn voter(&self) -> (VoterId, Member) {
         let RecoverRequest { node, static_voters, endpoints, .. } = &self.request;
         let home = self.directories[self.home].identity.as_ref().map(|identity| identity.directory_id);
@@ -279,7 +280,7 @@ impl Rescue {
     }
 }
 
-/// A node as the voter that its settings make it, which name so many `static_voters`.
+/// Returns a node's voter entry, given the number of `static_voters` in its settings.
 pub(super) fn only_voter(
     node: BrokerId,
     static_voters: usize,
@@ -311,7 +312,7 @@ fn check_settings(request: &RecoverRequest) -> Result<(), String> {
     }
 }
 
-/// Locks a directory of this node that this user may change.
+/// Locks a directory, checking that it belongs to this node and that the current user may modify it.
 fn lock(path: &Path, node: BrokerId) -> Result<LockedDir, String> {
     let shown = path.display();
     let identity = Identity::read(path)?;
@@ -351,7 +352,7 @@ fn read(path: &Path, ring: Option<&KeyRing>) -> Result<StoredMetadata, String> {
     }
 }
 
-/// `orders (3), payments (1)`: the topics of partitions that are sorted by topic, and how many each has among them.
+/// Formats partitions, which must be sorted by topic, as a count per topic: `orders (3), payments (1)`.
 fn named(image: &ClusterImage, partitions: &[(TopicId, PartitionIndex)]) -> String {
     let of_topics = || partitions.chunk_by(|one, other| one.0 == other.0);
     let name = |of_topic: &[(TopicId, PartitionIndex)]| {
@@ -364,8 +365,9 @@ fn named(image: &ClusterImage, partitions: &[(TopicId, PartitionIndex)]) -> Stri
     }
 }
 
-/// A follower learns the high watermark late, and it does not move below `min.insync.replicas`: without this step the
-/// last acknowledged records could not be read until another broker is back.
+/// Advances the high watermark to the log end. A follower learns the high watermark late, and the high watermark does
+/// not advance while the ISR is below `min.insync.replicas`. Without this step, the last acknowledged records would be
+/// unreadable until another broker is back.
 fn commit_all(env: &Env, locked: &LockedDir, partitions: &BTreeSet<(TopicId, PartitionIndex)>) -> Result<(), String> {
     let engine = EngineOptions {
         sync: true,

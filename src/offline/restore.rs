@@ -26,7 +26,7 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     restore_unverified(folder, targets)
 }
 
-/// Checks that the backup has all its files, and that `targets` can take it.
+/// Checks that the backup has all its files, and that it can be restored to `targets`.
 pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     let shown = folder.display();
     let manifest = Manifest::read(folder)?;
@@ -74,7 +74,8 @@ pub fn restore_unverified(folder: &Path, targets: &[PathBuf]) -> Result<Manifest
     for (source, target) in &pairs {
         put_back(source, target).map_err(|error| failed(target, error))?;
     }
-    // Nothing slow comes between the removals: a restore that is interrupted there needs empty directories again.
+    // Nothing slow happens between the removals, because a restore that is interrupted here needs empty directories
+    // again.
     for target in targets {
         fs::remove_file(target.join(UNFINISHED_RESTORE)).map_err(|error| failed(target, error))?;
     }
@@ -123,7 +124,7 @@ fn leftovers(source: &Path, target: &Path) -> io::Result<Vec<PathBuf>> {
         let name = entry?.file_name();
         let is_copy = match name.to_str() {
             Some(name) if name == UNFINISHED_RESTORE || HARMLESS.contains(&name) => continue,
-            // Another identity is that of a broker from before the mark existed, which has run here since.
+            // A different identity belongs to a broker that predates the marker and has run here since.
             Some(IDENTITY) => fs::read(source.join(IDENTITY))?.starts_with(&fs::read(target.join(IDENTITY))?),
             _ => name == RESTORED || source.join(&name).exists(),
         };

@@ -1,8 +1,8 @@
-//! One topic as backups hold it: its settings, the best copy of each partition, and the offsets of groups.
+//! Reads one topic from backups: its settings, the best copy of each partition, and consumer group offsets.
 //!
-//! Invariants: nothing is written. What is read is what a consumer of committed records would get: no marker, nothing
-//! of a transaction that was aborted or is open, nothing that the backup calls uncommitted or erased. About
-//! [`WINDOW_BYTES`] of a log are held at a time.
+//! Invariants: nothing is written. Reads return what a consumer of committed records would get: no markers, no records
+//! of aborted or open transactions, and nothing that the backup shows as uncommitted or erased. About [`WINDOW_BYTES`]
+//! of a log are held in memory at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -44,9 +44,9 @@ pub struct TopicBackup {
     pub settings: SettingMap,
     /// By partition.
     pub logs: Vec<LogCopy>,
-    /// Empty unless they were asked for.
+    /// Consumer group offsets. Empty unless they were requested.
     pub groups: BackedUpOffsets,
-    /// What the operator should know of the copies, as sentences.
+    /// Messages for the operator about the copies.
     pub notes: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ pub struct TopicBackup {
 pub struct LogCopy {
     /// From the log start to the end of what is committed.
     pub offsets: Range<Offset>,
-    /// About the bytes of its batches.
+    /// The approximate size of its batches.
     pub bytes: u64,
     directory: Arc<CopiedDir>,
     id: TopicIdPartition,
@@ -62,9 +62,9 @@ pub struct LogCopy {
     log_end: Offset,
     /// Producer and first offset of the transactions that have no marker.
     open: Vec<(ProducerId, Offset)>,
-    /// The copy may be older than a job to erase, which would not apply to the restored topic.
+    /// The copy may predate an erasure job, which would not apply to the restored topic.
     erasures: Erasures,
-    /// When the newest job that the backups know was given.
+    /// The start time of the newest job recorded in the backups.
     newest_job_ms: WallMillis,
 }
 
@@ -87,8 +87,8 @@ impl TopicBackup {
         TopicBackup::open_with_keys(backups, name, with_groups, &KeySettings::default())
     }
 
-    /// As [`TopicBackup::open`], for backups that may be encrypted. A topic that is encrypted there gets
-    /// `ottla.encrypt=true`, so that it is not restored in the clear.
+    /// Like [`TopicBackup::open`], for backups that may be encrypted. A topic that is encrypted in the backups gets
+    /// `ottla.encrypt=true`, so that it is not restored in plaintext.
     pub fn open_with_keys(
         backups: &[PathBuf],
         name: &str,
@@ -140,7 +140,7 @@ impl TopicBackup {
         Ok(TopicBackup { id: topic.id, replication_factor: replicas.max().unwrap_or(1), settings, logs, groups, notes })
     }
 
-    /// Also leaves out what a job has erased that the backups may be too old to know.
+    /// Also excludes the records erased by a job that may be newer than the backups.
     pub fn erase(&mut self, claim: &ErasureClaim) {
         for log in &mut self.logs {
             let more = claim.erasures_of(log.id).into_iter().flat_map(|erasures| erasures.iter());
@@ -149,8 +149,9 @@ impl TopicBackup {
     }
 }
 
-/// Leaves out of `backup` what `order` has erased: from this topic, or from a later one that may have been restored
-/// from it. The offsets of another topic say nothing of this one, so then all records with those keys are left out.
+/// Excludes from `backup` the records that `job` erased, either from this topic or from a later one that may have been
+/// restored from it. Another topic's offsets do not apply to this one, so in that case all records with those keys are
+/// excluded.
 pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -> Result<(), String> {
     let id = job.id;
     let topic = &job.topic;
@@ -222,7 +223,7 @@ fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a
     }
 }
 
-/// For each partition the copy with most committed records; of several, the newest.
+/// Chooses, for each partition, the copy with the most committed records. Ties go to the newest copy.
 fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<String>) -> Result<Vec<LogCopy>, String> {
     let mut copies: BTreeMap<PartitionIndex, Vec<LogCopy>> = BTreeMap::new();
     for directory in directories {
@@ -238,13 +239,13 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
         let copies = copies.remove(&index).unwrap_or_default();
         let is_in_sync = |copy: &LogCopy| {
             let node = BrokerId(copy.directory.identity.node_id);
-            // What counts is the ISR at the time of this copy.
+            // Use the ISR at the time of this copy.
             let own =
                 copy.directory.node_image(directories).and_then(|own| own.topics.by_id(topic.id)?.partition(index));
             let partition = own.unwrap_or(partition);
             partition.isr.contains(&node) || partition.elr.contains(&node)
         };
-        // The tail of a replica that is out of sync may be one that its leader never had.
+        // An out-of-sync replica may end with records that its leader never had.
         let rank = |copy: &LogCopy| {
             (is_in_sync(copy), copy.offsets.end, copy.directory.manifest.as_ref().map(|manifest| manifest.begun_ms))
         };
@@ -295,7 +296,7 @@ impl CopiedDir {
         directories.iter().filter(|other| backup_of(other) == backup_of(self)).find_map(|other| other.image.as_ref())
     }
 
-    /// Visits rows until `visit` returns false; `None` from it means that the row is malformed.
+    /// Visits rows until `visit` returns false. If it returns `None`, the row is malformed.
     fn scan(&self, range: (Key, Key), mut visit: impl FnMut(Row<'_>) -> Option<bool>) -> Result<(), String> {
         let mut is_sound = true;
         let scanned = self.frozen.scan(Family::State, range, &mut |row| {
@@ -311,7 +312,7 @@ impl CopiedDir {
         format!("{}: corrupt data (run ottla verify): {what}", self.path.display())
     }
 
-    /// The logs of a topic, without those that a move between directories has only begun.
+    /// Returns a topic's logs, excluding incomplete copies from a move between directories.
     fn logs_of(self: &Arc<Self>, topic: TopicId) -> Result<Vec<(PartitionIndex, LogCopy)>, String> {
         let mut states = BTreeMap::new();
         self.scan(keys::kind_range(RowKind::Log), |row| {
@@ -355,8 +356,8 @@ impl CopiedDir {
 }
 
 impl LogCopy {
-    /// The next batches with committed records, which may be none, and moves `from` behind them. It begins at 0, and
-    /// has reached the end of [`LogCopy::offsets`] when all is read.
+    /// Returns the next batches with committed records, possibly none, and advances `from` past them. `from` starts at
+    /// 0, and has reached the end of [`LogCopy::offsets`] when everything is read.
     pub fn read(&self, from: &mut Offset) -> Result<Vec<(BatchHeader, Bytes)>, String> {
         let CopiedDir { frozen, .. } = &*self.directory;
         let first = *from;
@@ -435,7 +436,7 @@ impl LogCopy {
         Ok(hidden)
     }
 
-    /// Replays what this partition of `__consumer_offsets` says of a topic.
+    /// Replays a topic's offset commits from this partition of `__consumer_offsets`.
     fn read_offsets(&self, topic: &Topic, groups: &mut BackedUpOffsets) -> Result<(), String> {
         let mut replay = |record: Record| {
             let key = record.key.as_deref().unwrap_or_default();

@@ -1,8 +1,8 @@
-//! `ottla verify`: is every byte of these data directories what was written?
+//! `ottla verify`: checks that every byte of the data directories is as it was written.
 //!
-//! The whole value log is read once, group by group (their checksums cover every byte of it); every table of RocksDB is
-//! read with its checksums; the write-ahead log and manifests are read by us, because RocksDB takes damage at their
-//! end for a crash; then rows, batches, metadata and identity are held against each other.
+//! The whole value log is read once, group by group; the group checksums cover every byte. Every RocksDB table is read
+//! with its checksums. Ottla reads the write-ahead log and manifests itself, because RocksDB treats damage at their end
+//! as the result of a crash. Finally, rows, batches, metadata and identity are cross-checked.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -143,12 +143,13 @@ fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report:
 /// `meta.properties` has no checksum: it must be exactly what we write.
 fn check_text(file: &Path, identity: &Identity) -> Option<String> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    // Kafka's own tool begins with an empty comment and the date.
+    // Kafka's own tool starts the file with an empty comment and the date.
     (text != identity.text() && !text.starts_with("#\n#")).then(|| "the file is damaged or was edited".to_owned())
 }
 
-/// What the metadata says against the identity of a directory; `is_home`: it holds the metadata. The metadata need not
-/// know a directory: it may be that of a controller that does not vote, or a new disk whose broker has not registered.
+/// Reports conflicts between the metadata and a directory's identity. `is_home` is true if the directory holds the
+/// metadata. The metadata may not list a directory: it may belong to a non-voting controller, or be a new disk whose
+/// broker has not registered.
 fn check_identity(identity: &Identity, stored: &StoredMetadata, is_home: bool, has_logs: bool) -> Vec<String> {
     let Identity { cluster_id, node_id, directory_id } = identity;
     let mut wrong = Vec::new();

@@ -15,8 +15,9 @@ const STEP_PAGES: usize = 512;
 pub struct CachedPages(MmapRaw);
 
 impl CachedPages {
-    /// Covers the first `bytes` of `file`, which must be at least its length. `None` if the kernel does not report the
-    /// truth: it declares every page cached in a sandbox, or for a file that the process has no permission to write.
+    /// Covers the first `bytes` of `file`, where `bytes` must be at least the file's length. `None` if the kernel's
+    /// reports are unreliable: it reports every page as cached in a sandbox, or for a file that the process has no
+    /// permission to write.
     pub fn of(file: &File, bytes: u64) -> Option<CachedPages> {
         let beyond = bytes.checked_next_multiple_of(page_size() as u64)?;
         let length = usize::try_from(beyond).ok()?.checked_add(page_size())?;

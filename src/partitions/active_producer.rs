@@ -3,7 +3,7 @@
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 use ottla_storage::producers::Producer;
 
-/// What a log knows of one of its producers.
+/// The state that a log keeps for one of its producers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ActiveProducer {
     pub id: ProducerId,
@@ -12,7 +12,7 @@ pub struct ActiveProducer {
     pub last_sequence: i32,
     /// The largest timestamp of its last batch or marker; -1 if it has none.
     pub last_timestamp: i64,
-    /// When this replica got that batch or marker, by its own clock.
+    /// When this replica received that batch or marker, by its own clock.
     pub last_seen_ms: WallMillis,
     /// The coordinator epoch of its last marker; -1 before the first.
     pub coordinator_epoch: i32,

@@ -1,4 +1,4 @@
-//! Hands jobs from the archive topic to the hosted logs that wait for them, and frees them afterwards.
+//! Passes jobs from the archive topic to the hosted logs that are waiting for them, and frees the jobs afterwards.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ impl ArchivedJobs {
         &partitions.replication().archive
     }
 
-    /// Hands the logs of a topic its archived erasures after the job `after`, in ascending order.
+    /// Passes a topic's archived erasure jobs that follow the job `after` to the topic's logs, in ascending order.
     pub fn provide(partitions: &Partitions, (topic, after): (TopicId, u32), jobs: Vec<Arc<Job>>) {
         let archive = ArchivedJobs::of(partitions);
         {
             let mut wanted = archive.wanted.lock();
-            // A log that is further behind has asked meanwhile.
+            // In the meantime, a log that is further behind has requested jobs.
             if wanted.get(&topic) != Some(&after) {
                 return;
             }
@@ -27,7 +27,7 @@ impl ArchivedJobs {
         partitions.of_topic(topic).iter().for_each(|partition| partition.follow_archived(after, &jobs));
     }
 
-    /// Frees the jobs that every log of their topic has carried out. False if some are still needed.
+    /// Frees the jobs that every log of their topic has completed. Returns false if some are still needed.
     pub fn free_unneeded(partitions: &Partitions) -> bool {
         let archive = ArchivedJobs::of(partitions);
         let newest = |(topic, (_, jobs)): (&TopicId, &LoadedJobs)| (*topic, jobs.last().map_or(0, |it| it.id));

@@ -1,4 +1,4 @@
-//! Jobs from the archive topic, for logs that were away or restored while those were carried out (decision 31).
+//! Jobs from the archive topic, for logs that were unavailable or were restored while those jobs ran (decision 31).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,25 +9,25 @@ use tokio::sync::Notify;
 use ottla_base::ids::TopicId;
 use ottla_metadata::Job;
 
-/// All archived erasures of a topic after this job.
+/// A job ID, and all archived erasure jobs of a topic that follow it.
 pub(crate) type LoadedJobs = (u32, Vec<Arc<Job>>);
 
 /// What the logs of this broker need from the archive.
 #[derive(Default)]
 pub struct ArchivedJobs {
-    /// By topic, the newest job that all its logs have carried out.
+    /// For each topic, the newest job that all of its logs have completed.
     pub(crate) wanted: Mutex<BTreeMap<TopicId, u32>>,
     asked: Notify,
     pub(crate) loaded: Mutex<BTreeMap<TopicId, LoadedJobs>>,
 }
 
 impl ArchivedJobs {
-    /// The topics with logs that wait, each with the job after which they lack all.
+    /// The topics whose logs are waiting for jobs, each with the job ID after which all jobs are needed.
     pub fn wanted(&self) -> BTreeMap<TopicId, u32> {
         self.wanted.lock().clone()
     }
 
-    /// Resolves when a log has begun to wait.
+    /// Resolves when a log has started waiting for jobs.
     pub async fn asked(&self) {
         self.asked.notified().await;
     }
@@ -40,7 +40,7 @@ impl ArchivedJobs {
         self.asked.notify_one();
     }
 
-    /// The loaded jobs of a topic, unless one after the job `reached` is missing among them.
+    /// The loaded jobs of a topic. Empty unless they include every job after the job `reached`.
     pub(crate) fn loaded(&self, topic: TopicId, reached: u32) -> Vec<Arc<Job>> {
         let loaded = self.loaded.lock();
         loaded.get(&topic).filter(|(after, _)| *after <= reached).map(|(_, jobs)| jobs.clone()).unwrap_or_default()

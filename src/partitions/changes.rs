@@ -1,10 +1,11 @@
-//! Which partitions of a fetch session have news, so that a round visits only those.
+//! Tracks which partitions of a fetch session have changed, so that a fetch round visits only those.
 //!
-//! A session leaves a [`ChangeWatch`] with each of its partitions. With its next news the partition puts the watch's
-//! number on the session's [`ChangedPartitions`], and the watch ends. The session leaves a new one before it reads again.
+//! A session registers a [`ChangeWatch`] with each of its partitions. On its next change, the partition adds the
+//! watch's number to the session's [`ChangedPartitions`], and the watch ends. The session registers a new watch before
+//! it reads again.
 //!
-//! Invariants: a watch is listed at most once, so a list is bounded by the partitions of its session. The lock of a
-//! list is taken inside that of a partition, never the other way round.
+//! Invariants: a watch is listed at most once, so a list is bounded by the number of partitions in its session. The
+//! lock of a list is acquired while holding that of a partition, never the other way round.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,9 +15,9 @@ use tokio::sync::Notify;
 
 use ottla_base::ids::{BrokerId, Offset};
 
-/// The partitions of one fetch session that have news.
+/// The partitions of one fetch session that have changed.
 pub struct ChangedPartitions {
-    /// The follower whose session it is, on a leader.
+    /// On a leader, the follower that owns the session.
     follower: Option<BrokerId>,
     numbers: Mutex<Vec<u64>>,
     added: Notify,
@@ -34,7 +35,7 @@ impl ChangedPartitions {
         })
     }
 
-    /// Notes a request of the session. It counts as a fetch of every partition without news.
+    /// Records a request of the session. It counts as a fetch of every unchanged partition.
     pub fn note_fetch(&self, now_ms: u64) {
         self.fetched_ms.store(now_ms, Ordering::Relaxed);
     }
@@ -56,18 +57,18 @@ impl ChangedPartitions {
     }
 }
 
-/// A fetch session's wait for the next news of one partition.
+/// A fetch session's one-time subscription to the next change of one partition.
 pub struct ChangeWatch {
     list: Arc<ChangedPartitions>,
     number: u64,
     /// The partition's log end when the watch began.
     log_end: Offset,
-    /// Set when the watch ends, to the time of the session's last request until then.
+    /// Set when the watch ends, to the time of the session's latest request at that point.
     ended: OnceLock<u64>,
 }
 
 impl ChangeWatch {
-    /// True until the partition has had news, or the session has ended the watch.
+    /// True until the partition has changed, or the session has ended the watch.
     pub fn is_waiting(&self) -> bool {
         self.ended.get().is_none()
     }
@@ -82,14 +83,14 @@ impl ChangeWatch {
     }
 }
 
-/// The watches that sessions have left with one partition.
+/// The watches that sessions have registered with one partition.
 #[derive(Default)]
 pub struct ChangeWatches(Vec<Arc<ChangeWatch>>);
 
 impl ChangeWatches {
-    /// Begins a watch of a partition whose log ends at `log_end`.
+    /// Registers a watch on a partition whose log ends at `log_end`.
     pub fn add(&mut self, list: &Arc<ChangedPartitions>, number: u64, log_end: Offset) -> Arc<ChangeWatch> {
-        // An idle partition drops the watches that no session holds any more before its vector grows.
+        // Before the vector grows, drop the watches that no session holds any more. They pile up on an idle partition.
         if self.0.len() == self.0.capacity() {
             self.0.retain(|watch| Arc::strong_count(watch) > 1);
             self.0.reserve(self.0.len());

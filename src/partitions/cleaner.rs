@@ -43,7 +43,7 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    /// Compacts for ever, with pauses of `log.cleaner.backoff.ms` when nothing is due.
+    /// Runs compactions forever, sleeping for `log.cleaner.backoff.ms` when none is due.
     pub async fn run(self) {
         let mut failed = FailedCompactions::new();
         loop {
@@ -131,7 +131,7 @@ impl Cleaner {
                 let id = partition.id();
                 let directory = partition.directory();
                 let context = self.partitions.replication().clone();
-                // In a task of its own, so that a panic does not stop the others.
+                // Run in a separate task, so that a panic does not stop the other compactions.
                 let pass = self.env.spawn(async move {
                     let pass = context.health.unless_blocked(directory, partition.clean(keys, &throttle));
                     pass.await.unwrap_or(Err(CleaningError::Aborted)).inspect(|_| of_pass.finish())
@@ -167,7 +167,7 @@ impl Cleaner {
         figures.max_buffer_utilization_percent.store((fullest * 100.0) as u64, Ordering::Relaxed);
     }
 
-    /// Returns `reason`.
+    /// Marks the partition as uncleanable, and returns `reason`.
     fn mark_uncleanable(&self, id: TopicIdPartition, reason: String) -> String {
         let log_dirs = self.partitions.log_dirs();
         if !log_dirs.is_closed() && log_dirs.cleaner.uncleanable.lock().insert(id) {

@@ -1,4 +1,4 @@
-//! Figures of the log cleaner, for metrics.
+//! Log cleaner statistics, for metrics.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use ottla_base::ids::TopicIdPartition;
 
-/// What the cleaner did lately; each as the metric of its name.
+/// The cleaner's recent activity. Each field corresponds to the metric of the same name.
 #[derive(Default)]
 pub struct CleanerFigures {
     pub max_dirty_percent: AtomicU64,

@@ -1,8 +1,8 @@
-//! The task that tells the controller the data directory of each replica (KIP-858; Kafka's `AssignmentsManager`), so
-//! that the controller knows which replicas go offline with a directory.
+//! The task that reports the data directory of each replica to the controller (KIP-858; Kafka's `AssignmentsManager`),
+//! so that the controller knows which replicas go offline with a directory.
 //!
-//! Invariant: one request is under way at a time. The directory is looked up when the request is made, so a repeated
-//! report is never out of date.
+//! Invariant: only one request is in flight at a time. The directory is looked up when the request is built, so a
+//! retried report is never out of date.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use ottla_base::env::Env;
 use ottla_base::ids::TopicIdPartition;
 use ottla_metadata::{DirectoryAssignment, Metadata};
 
-/// Most replicas in one request (`AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`).
+/// The maximum number of replicas in one request (`AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`).
 const ASSIGNMENTS_MAX: usize = 2250;
-/// The pause before an unanswered report is repeated.
+/// The backoff before a failed report is retried.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// The reporting task.
@@ -24,7 +24,7 @@ pub struct DirectoryReports {
 }
 
 impl DirectoryReports {
-    /// Reports for ever.
+    /// Runs the reporting loop forever.
     pub async fn run(self) {
         loop {
             let misplaced = self.partitions.replication().queues.misplaced.take(ASSIGNMENTS_MAX).await;

@@ -1,5 +1,5 @@
-//! The interface of disk health: it starts the watchdog, the scrubber and the repairs of each data directory, and
-//! reports what they have found.
+//! The disk health interface: starts the watchdog, the scrubber and the repair task of each data directory, and reports
+//! what they have found.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -26,10 +26,10 @@ use ottla_peer::Connector;
 use ottla_storage::dirs::{DataDir, DirCare};
 use ottla_storage::engine::{EngineLayout, LayoutFigures};
 
-/// The first pass of the scrubber leaves the disk to startup.
+/// The delay before the scrubber's first pass, so that it does not compete with startup for the disk.
 const FIRST_SCRUB: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
-/// After a rebuild of an index has failed, the node runs this long before it restarts for the next.
+/// After a failed index rebuild, the node runs for this long before it restarts to try again.
 const REBUILD_RETRY: Duration = Duration::from_secs(600);
 
 /// The disk health of a broker. These are not methods of [`Partitions`], because that type is exported.
@@ -54,11 +54,11 @@ pub struct DiskReport {
     pub damaged_files: usize,
     /// The directories whose index is damaged, each with the first error.
     pub damaged_indexes: Vec<(PathBuf, String)>,
-    /// Replicas whose logs were set aside, and that no other broker leads.
+    /// Replicas whose logs were set aside, and whose partitions no other broker leads.
     pub missing_logs: Vec<Arc<Partition>>,
 }
 
-/// Counters since startup; each as the metric of its name.
+/// Counters since startup. Each field corresponds to the metric of the same name.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct DiskCounters {
     pub stalls: u64,
@@ -66,7 +66,7 @@ pub struct DiskCounters {
     pub repaired_ranges: u64,
     pub rebuilt_replicas: u64,
     pub scrubbed_bytes: u64,
-    /// Of the directory that has completed the fewest.
+    /// The lowest number of completed scrubber passes among the directories.
     pub scrub_passes: u64,
 }
 
@@ -84,7 +84,7 @@ impl<'a> DiskCare<'a> {
         &self.0.replication().health
     }
 
-    /// The space of each online directory at its last check. Never waits for a disk.
+    /// The disk space of each online directory as of its last check. Never waits for a disk.
     pub fn spaces(self) -> Vec<DirectorySpace> {
         let online = self.0.log_dirs().open.iter().filter(|directory| directory.engine().failure().is_none());
         let measured = online.filter_map(|directory| {
@@ -132,7 +132,7 @@ impl<'a> DiskCare<'a> {
         Box::pin(log_ends::complete_logs(self.0, metadata, connector, config)).await;
     }
 
-    /// Has every batch read and decrypted in the background, and repaired if that fails.
+    /// Schedules every batch to be read and decrypted in the background, and to be repaired if that fails.
     pub fn inspect_all_logs(self) {
         let partitions = self.0.all();
         let mut replicas = self.health().replicas.lock();
@@ -187,7 +187,7 @@ impl<'a> DiskCare<'a> {
         }
     }
 
-    /// The sums over all directories.
+    /// The layout statistics, summed over all directories.
     pub fn layout(self) -> LayoutFigures {
         let each = self.0.log_dirs().open.iter().map(|directory| EngineLayout(directory.engine()).figures());
         each.fold(LayoutFigures::default(), |sum, one| LayoutFigures {
@@ -203,7 +203,7 @@ impl<'a> DiskCare<'a> {
         (faults.values().filter(|it| **it != DirectoryFault::Probation).count(), self.0.log_dirs().online().count())
     }
 
-    /// True if this node has not been able to store metadata for so long that it no longer knows who leads.
+    /// True if this node has been unable to store metadata for so long that it no longer knows the partition leaders.
     pub fn is_metadata_stalled(self) -> bool {
         self.health().is_metadata_stalled.load(Ordering::Relaxed)
     }
@@ -214,7 +214,7 @@ impl<'a> DiskCare<'a> {
         ages.map(|ages| ages.writes.max(ages.reads)).max().unwrap_or_default()
     }
 
-    /// Waits until replicas have withdrawn or returned. Returns those that serve again without a new leader epoch.
+    /// Waits until replicas have withdrawn or resumed. Returns those that resumed service without a new leader epoch.
     pub async fn withdrawal_changes(self) -> Vec<Arc<Partition>> {
         self.health().withdrawal_changes().await.into_iter().filter_map(|id| self.0.hosted(id).ok()).collect()
     }
@@ -238,7 +238,8 @@ impl<'a> DiskCare<'a> {
         self.health().last_repair_read.lock().is_some_and(|at| env.now() < at + RETRY_PAUSE + 2 * PAUSE)
     }
 
-    /// Tries once more to repair a replica, and gives up the records for which that fails. Returns their offsets.
+    /// Makes one more attempt to repair a replica, and skips the records that still cannot be repaired. Returns their
+    /// offsets.
     pub async fn skip(self, id: TopicIdPartition, is_forced: bool) -> Result<Vec<Range<Offset>>, String> {
         let (outcome, skipped) = oneshot::channel();
         match self.health().replicas.lock().get_mut(&id) {
@@ -280,7 +281,7 @@ impl<'a> DiskCare<'a> {
         self.0.log_dirs().is_rebuilding.load(Ordering::Relaxed)
     }
 
-    /// True once the shutdown has closed the directories. Work that fails from then on needs no attention.
+    /// True once shutdown has closed the directories. Failures after that point can be ignored.
     pub fn is_closed(self) -> bool {
         self.0.log_dirs().is_closed()
     }
@@ -291,7 +292,7 @@ impl<'a> DiskCare<'a> {
         if !self.is_rebuilding_index() {
             return log_dirs.close(true);
         }
-        // Without their partitions the logs no longer change, so after the close they are what the disk has.
+        // Logs that are released from their partitions no longer change, so after the close they match what is on disk.
         let logs: Vec<_> = self.0.all().iter().flat_map(|partition| partition.release()).collect();
         log_dirs.close(true);
         for directory in log_dirs.open.iter().filter(|directory| DirCare(directory).index_damage().is_some()) {
@@ -308,7 +309,7 @@ async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config
     let health = &partitions.replication().health;
     let engine = directory.engine();
     let interval = || Duration::from_millis(later_settings(&config.load()).ottla_scrub_interval_ms.unsigned_abs());
-    // A step can take any time, since the operator sets the rate. So only failures count.
+    // A step can take arbitrarily long, since the operator sets the rate. So only failures are tracked.
     let progress = SupervisedProgress::new(&env, format!("the scrubber of {}", directory.path.display()));
     env.sleep(FIRST_SCRUB.min(interval())).await;
     while !engine.is_closed() && engine.failure().is_none() {

@@ -1,7 +1,7 @@
-//! What is known about the health of this broker's disks: directories with a fault, and replicas with damage.
+//! The health state of this broker's disks: faulty directories and damaged replicas.
 //!
-//! Readers and the scrubber report suspects, [`crate::repairs`] works them off, and [`crate::stall_watch`] sets the
-//! faults. Invariant: nothing here is stored, and no lock of this file is held while another is taken.
+//! Readers and the scrubber report suspect offset ranges, [`crate::repairs`] processes them, and [`crate::stall_watch`]
+//! sets the faults. Invariant: nothing here is persisted, and no lock in this file is held while another is acquired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::full_directories::FullDirectories;
 use ottla_base::ids::{BrokerId, KafkaUuid, Offset, TopicIdPartition};
 
-/// The most suspects of one replica that readers may add before they are inspected.
+/// The maximum number of suspect ranges that readers may queue for inspection on one replica.
 const READER_SUSPECTS_MAX: usize = 64;
 
 /// Why the replicas of a data directory stay out of the ISR.
@@ -23,7 +23,7 @@ pub enum DirectoryFault {
     WritesHang,
     ReadsHang,
     ReadsFail,
-    /// The node cannot store metadata, so it no longer learns who leads.
+    /// The node cannot store metadata, so it no longer learns of leader changes.
     MetadataHangs,
     /// The fault has ended, but only a short time ago.
     Probation,
@@ -40,7 +40,7 @@ pub struct RepairFailure {
 /// The offsets that were skipped, or why none were.
 pub(crate) type SkipOutcome = Result<Vec<Range<Offset>>, String>;
 
-/// An operator's order to give up the records that cannot be repaired.
+/// An operator's request to skip the records that cannot be repaired.
 pub(crate) struct SkipRequest {
     pub is_forced: bool,
     pub outcome: oneshot::Sender<SkipOutcome>,
@@ -59,7 +59,7 @@ pub(crate) struct ReplicaDamage {
     pub skip: Option<SkipRequest>,
     /// A read has failed, which unloads a coordinator.
     pub has_failed_read: bool,
-    /// The last round has left its attempt unfinished.
+    /// The last round left its repair attempt unfinished.
     pub is_continued: bool,
     /// The offset up to which each broker has shown that it can read its log.
     pub readable_to: BTreeMap<BrokerId, Offset>,
@@ -81,15 +81,16 @@ pub(crate) struct DiskHealth {
     pub full_directories: FullDirectories,
     /// The directories on which I/O does not complete, because they hang or are full.
     blocked: watch::Sender<BTreeSet<KafkaUuid>>,
-    /// A write of metadata is slow, and is overdue.
+    /// Whether a metadata write is slow, and (next field) whether it is overdue.
     pub is_metadata_blocked: AtomicBool,
     pub is_metadata_stalled: AtomicBool,
     pub replicas: Mutex<BTreeMap<TopicIdPartition, ReplicaDamage>>,
     /// Wakes the repair tasks.
     pub work_added: watch::Sender<()>,
-    /// The replicas whose logs were set aside, and that wait for another leader; `None` before the first image.
+    /// The replicas whose logs were set aside and that are waiting for another leader; `None` before the first image.
     pub missing_logs: Mutex<Option<BTreeSet<TopicIdPartition>>>,
-    /// There has been such a replica since startup. Otherwise an unclean start or an older version made empty logs.
+    /// True if any log has been missing since startup. If not, empty logs were created by an unclean start or an older
+    /// version.
     pub has_missed_logs: AtomicBool,
     /// When another broker last read from this one for a repair.
     pub last_repair_read: Mutex<Option<Instant>>,
@@ -143,7 +144,7 @@ impl DiskHealth {
         }
     }
 
-    /// Has the fetchers assigned again, and the coordinator of `resumed` loaded again if this broker leads it.
+    /// Triggers a reassignment of the fetchers, and a reload of the coordinator of `resumed` if this broker leads it.
     pub(crate) fn note_withdrawal_change(&self, resumed: Option<TopicIdPartition>) {
         self.resumed.lock().extend(resumed);
         self.withdrawals_changed.notify_one();

@@ -1,7 +1,7 @@
-//! Watches the data directories: how much space they have, and whether they have failed.
+//! Monitors the data directories for free space and for failures.
 //!
-//! Invariants: a failed directory takes its own partitions offline, and no others. The last one stops the broker. A
-//! directory that hangs delays no check of another.
+//! Invariants: a failed directory takes only its own partitions offline. When the last directory fails, the broker
+//! stops. A directory that hangs does not delay the checks of any other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use ottla_storage::dirs::{DataDir, DirCare};
 /// The longest interval between two free-space checks. The directory itself counts the bytes written in between.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The watching task.
+/// The monitoring task.
 pub struct DiskWatch {
     pub env: Env,
     pub partitions: Partitions,
 }
 
 impl DiskWatch {
-    /// Watches for ever.
+    /// Monitors the directories forever.
     pub async fn run(self) {
         let spaces = join_all(self.partitions.log_dirs().open.iter().map(|directory| self.watch_space(directory)));
         tokio::join!(spaces, self.watch_failures());
@@ -67,7 +67,7 @@ impl DiskWatch {
         }
     }
 
-    /// Takes the partitions of directories offline that are not yet among `offline`.
+    /// Takes offline the partitions of each failed directory that is not yet in `offline`.
     fn take_offline(&self, offline: &mut BTreeSet<KafkaUuid>) {
         for directory in &self.partitions.log_dirs().open {
             if directory.engine().failure().is_none() || !offline.insert(directory.id) {

@@ -1,21 +1,21 @@
-//! A fetch of several partitions, by a consumer or a follower: what the Fetch API answers with.
+//! A fetch of several partitions by a consumer or a follower. Produces the data for a Fetch response.
 //!
-//! * All partitions are read in one round. If that gives too few bytes, the fetch waits for its partitions and reads
-//!   them again, until its time is over. An error, a diverging epoch or a preferred replica ends the wait.
-//! * The first partition with records returns its first batch whole, even above the limits (KIP-74).
-//! * The offsets of a follower's fetch acknowledge everything before them, once: in the first round. A follower that
-//!   fetches while it syncs acknowledges its durable ends instead.
-//! * A follower does not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
+//! * All partitions are read in one round. If that yields too few bytes, the fetch waits on its partitions and reads
+//!   them again, until it times out. An error, a diverging epoch or a preferred replica ends the wait.
+//! * The first partition with records returns its first batch in full, even if it exceeds the limits (KIP-74).
+//! * A follower's fetch offsets acknowledge everything before them, but only once, in the first round. A follower that
+//!   fetches while it is still syncing acknowledges its durable end offsets instead.
+//! * A follower also does not wait if it has yet to learn of a new high watermark (KIP-1166) or log start offset.
 //! * A *streamed* fetch, whose connection reads records as it sends them, never waits for memory. It gives a consumer
-//!   ranges of files where it can, and defers the batches that it cannot hold ([`deferred`]).
-//! * Any other round reads no more than the memory that it could reserve, and waits if there is none. A fetch that
-//!   waits for records holds no memory.
-//! * A round that has records stops reading from the disk after a second.
-//! * A consumer gets no empty batches, unless it asks for the stored ones: see [`gaps`].
-//! * A fetch session does its own waiting, and has a new [`Fetch`] of its partitions with news for each round.
+//!   file ranges where it can, and defers the batches that it cannot hold in memory ([`deferred`]).
+//! * Any other round reads no more than the memory that it could reserve, and waits if none is available. A fetch that
+//!   is waiting for records holds no memory.
+//! * A round that has records stops reading from disk after one second.
+//! * A consumer receives no empty batches, unless it requests the batches as stored: see [`gaps`].
+//! * A fetch session does its own waiting. For each round it creates a new [`Fetch`] of its changed partitions.
 //!
 //! Invariants: batches are returned as they are stored, without a copy, and nothing is allocated per record. Partitions
-//! in memory are read at once; the first one on disk and all behind it are read on one blocking thread.
+//! in memory are read immediately; the first one that needs the disk and all after it are read on one blocking thread.
 
 mod deferred;
 mod gaps;
@@ -46,22 +46,24 @@ use ottla_records::BatchHeader;
 use ottla_records::gaps::STORED_BATCHES;
 use ottla_storage::engine::IoClass;
 
-/// The name of the replica selector that looks at racks, without its package.
+/// The class name of the rack-aware replica selector, without its package.
 const RACK_AWARE: &str = "RackAwareReplicaSelector";
-/// After this time on the disk, a round that has records gives its later partitions only what is in memory.
+/// After this much time on disk reads, a round that already has records reads its remaining partitions only from
+/// memory.
 const DISK_TIME_MAX: Duration = Duration::from_secs(1);
-/// What a streamed fetch may read of a partition into memory, however little is available. It holds that only briefly.
+/// How much of a partition a streamed fetch may always read into memory, however little is available. It holds that
+/// memory only briefly.
 const BUFFERED_BYTES_MIN: usize = 1 << 20;
 
-/// What holds for all partitions of a fetch (Kafka's `FetchParams`).
+/// The parameters that apply to all partitions of a fetch (Kafka's `FetchParams`).
 #[derive(Clone, Debug)]
 pub struct FetchParams {
     /// Id and broker epoch of the follower that fetches; `None` for a consumer.
     pub follower: Option<(BrokerId, i64)>,
     pub isolation: Isolation,
-    /// Only leaders may answer (KIP-392).
+    /// Only leaders may serve the fetch (KIP-392).
     pub leader_only: bool,
-    /// Brokers in the rack of the consumer: it is sent to one of them that has the records.
+    /// Brokers in the consumer's rack. The consumer is redirected to one of them that has the records.
     pub rack_brokers: Vec<BrokerId>,
     pub bytes_min: usize,
     pub bytes_max: usize,
@@ -80,38 +82,39 @@ pub struct PartitionFetch {
     pub last_fetched_epoch: LeaderEpoch,
     /// Where the follower's log starts, or -1; [`STORED_BATCHES`] from a consumer that wants empty batches too.
     pub log_start: Offset,
-    /// The high watermark that the follower knows; the largest number if it does not say (KIP-1166).
+    /// The high watermark that the follower knows; the maximum value if it does not send one (KIP-1166).
     pub high_watermark: Offset,
-    /// What a follower has on its disk, if it says so. Else that is everything before `offset`.
+    /// The end of what the follower has on disk, if it reports that. Otherwise, everything before `offset` is on its
+    /// disk.
     pub durable_end: Option<Offset>,
 }
 
 impl PartitionFetch {
-    /// What this tells of the follower with this id and broker epoch.
+    /// The fetch state that this request reports for the follower with this id and broker epoch.
     fn of_follower(&self, (id, broker_epoch): (BrokerId, i64)) -> FollowerFetch {
         let offset = self.durable_end.map_or(self.offset, |end| end.min(self.offset));
         FollowerFetch { id, broker_epoch, offset, log_end: self.offset, log_start: self.log_start }
     }
 }
 
-/// A partition, or the error why it cannot be read, and what is fetched from it.
+/// A partition (or the error that prevents reading it) and what to fetch from it.
 pub type FetchTarget = (Result<Arc<Partition>, ErrorCode>, PartitionFetch);
 
-/// A fetch under way.
+/// A fetch in progress.
 pub struct Fetch {
     env: Env,
     params: FetchParams,
     partitions: Vec<FetchTarget>,
-    /// For how long a streamed fetch relies on a verification; `None` if the fetch is not streamed.
+    /// How long a streamed fetch trusts an earlier verification; `None` if the fetch is not streamed.
     streamed: Option<Duration>,
-    /// Those of the last round.
+    /// The deferred reads of the last round.
     deferred: Mutex<DeferredReads>,
 }
 
-/// The batches that are missing from some of the [`Reads`], by the index of each.
+/// The batches that were left out of the [`Reads`], keyed by the index of the read.
 pub type DeferredReads = BTreeMap<usize, DeferredBatches>;
 
-/// As [`Fetch::new`]. With `streamed`, which is `ottla.read.verification.ms`, the caller must [`take_deferred`].
+/// Like [`Fetch::new`]. If `streamed` is set (to `ottla.read.verification.ms`), the caller must call [`take_deferred`].
 pub fn new_fetch(
     env: &Env,
     params: FetchParams,
@@ -122,12 +125,12 @@ pub fn new_fetch(
     Arc::new(Fetch { env: env.clone(), params, partitions, streamed, deferred: Mutex::default() })
 }
 
-/// What the last round of a streamed fetch has deferred.
+/// Takes the batches that the last round of a streamed fetch deferred.
 pub fn take_deferred(fetch: &Fetch) -> DeferredReads {
     std::mem::take(&mut fetch.deferred.lock())
 }
 
-/// As [`Fetch::count_sent`], for a streamed fetch.
+/// Like [`Fetch::count_sent`], for a streamed fetch.
 pub fn count_streamed(fetch: &Fetch, reads: &Reads, deferred: &DeferredReads) {
     for (at, ((partition, _), read)) in fetch.partitions.iter().zip(reads).enumerate() {
         let (Ok(partition), Ok(read)) = (partition, read) else { continue };
@@ -148,9 +151,9 @@ pub type Reads = Vec<Result<Read, ErrorCode>>;
 /// What was read, and the memory that is reserved for it until its response is written.
 pub type ReservedReads = (Reads, Reservation);
 
-/// The brokers that serve a consumer in `rack` better than this broker: those in its rack that clients of `listener`
-/// can reach. None if this broker is in the rack itself, or `replica.selector.class` does not ask for it (KIP-392;
-/// Kafka's `RackAwareReplicaSelector`).
+/// The brokers that can serve a consumer in `rack` better than this broker: those in that rack that clients of
+/// `listener` can reach. Empty if this broker is in the rack itself, or if `replica.selector.class` does not enable
+/// rack awareness (KIP-392; Kafka's `RackAwareReplicaSelector`).
 pub fn brokers_in_rack(config: &Config, image: &ClusterImage, rack: &str, listener: &str) -> Vec<BrokerId> {
     let settings = config.broker();
     let by_rack = settings.replica_selector_class.as_deref().is_some_and(|class| class.ends_with(RACK_AWARE));
@@ -168,12 +171,12 @@ impl Fetch {
         new_fetch(env, params, partitions, None)
     }
 
-    /// Reads, and as long as there is not enough, waits for news of the partitions and reads again.
+    /// Reads the partitions. Until there is enough data, waits for them to change and reads again.
     pub async fn run(self: &Arc<Self>) -> Reads {
         self.run_reserved().await.0
     }
 
-    /// As [`Fetch::run`], with the memory that is reserved for the records.
+    /// Like [`Fetch::run`], but also returns the memory that is reserved for the records.
     pub async fn run_reserved(self: &Arc<Self>) -> ReservedReads {
         let (reads, is_enough) = self.read(true).await;
         if is_enough || self.params.wait_max.is_zero() || self.partitions.is_empty() {
@@ -207,7 +210,7 @@ impl Fetch {
         count_streamed(self, reads, &DeferredReads::new());
     }
 
-    /// Takes the offsets for what a follower has just synced, and reads nothing.
+    /// Records the fetch offsets as what a follower has just synced, without reading anything.
     pub fn note_synced(&self) {
         let Some(follower) = self.params.follower else { return };
         for (partition, wanted) in self.hosted() {
@@ -218,8 +221,8 @@ impl Fetch {
         }
     }
 
-    /// For each of `reads`: true if reading its partition again gives and decides nothing before that has news. False,
-    /// for example, after an error, and if a limit of bytes or a quota has held records back.
+    /// For each of `reads`: true if reading its partition again would return nothing and have no effect until the
+    /// partition changes. False, for example, after an error, or if a byte limit or a quota has held records back.
     pub fn idle(&self, reads: &Reads) -> Vec<bool> {
         let is_idle = |((partition, wanted), read): (&FetchTarget, &Result<Read, ErrorCode>)| {
             let (Ok(partition), Ok(read)) = (partition, read) else { return false };
@@ -239,7 +242,7 @@ impl Fetch {
             || self.has_lost_partition()
     }
 
-    /// The partitions that are hosted here. Once a fetch waits, these are all: any other is an error, which ends it.
+    /// The partitions that are hosted here. A waiting fetch has no others, because any other is an error that ends it.
     fn hosted(&self) -> impl Iterator<Item = (&Arc<Partition>, &PartitionFetch)> {
         self.partitions.iter().filter_map(|(partition, wanted)| Some((partition.as_ref().ok()?, wanted)))
     }
@@ -257,7 +260,7 @@ impl Fetch {
         self.hosted().any(|(partition, _)| !partition.serves(self.params.leader_only))
     }
 
-    /// True if an answer would now say enough.
+    /// True if there is now enough to send a response.
     fn has_changes(&self) -> bool {
         self.readable_bytes() >= self.params.bytes_min.max(1)
             || self.hosted().any(|(partition, wanted)| self.is_behind(partition, wanted))
@@ -276,8 +279,8 @@ impl Fetch {
         self.params.follower.is_some() && partition.has_news_for(wanted.offset, wanted.high_watermark, log_start)
     }
 
-    /// Reads all partitions once. True if the answer must not wait. The `first` round takes a follower's offsets for
-    /// acknowledgements.
+    /// Reads all partitions once. Returns true if the response must be sent without waiting. The `first` round treats a
+    /// follower's fetch offsets as acknowledgements.
     pub async fn read(self: &Arc<Self>, first: bool) -> (ReservedReads, bool) {
         // An acknowledgement does not wait for memory.
         let admitted = self.admit_follower(first);
@@ -294,7 +297,7 @@ impl Fetch {
         } else {
             pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await
         };
-        // Waiting is of no use if the records are there, and only the room for them is not.
+        // Waiting does not help if the records are available and only the space for them is lacking.
         let is_cut_short = || round.bytes > 0 && self.has_left_records(&round) && self.has_changes();
         let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
         *self.deferred.lock() = round.deferred;
@@ -306,7 +309,8 @@ impl Fetch {
         FetchRound { admitted, bytes_max, memory: self.streamed.map(|_| RecordMemory::new(pool)), ..Default::default() }
     }
 
-    /// Gives the bucket `remote.fetch.max.wait.ms` for the first partition that needs it, if the fetch would wait less.
+    /// Waits up to `remote.fetch.max.wait.ms` for the first partition that needs the bucket, if the fetch would wait
+    /// less.
     async fn wait_for_tier(&self) {
         let waits_anyway = if self.params.bytes_min == 0 { Duration::ZERO } else { self.params.wait_max };
         if let Some((partition, wanted)) = self.hosted().find(|(it, wanted)| it.is_only_in_tier(wanted.offset)) {
@@ -314,7 +318,7 @@ impl Fetch {
         }
     }
 
-    /// True if one of its reads ends before the records that the partition had for this fetch.
+    /// True if any read of the round stopped before the end of the records that its partition had for this fetch.
     fn has_left_records(&self, round: &FetchRound) -> bool {
         (0..round.reads.len()).any(|at| self.ends_early(round, at))
     }
@@ -326,7 +330,7 @@ impl Fetch {
         end.unwrap_or(self.partitions[at].1.offset) < read.offsets.bound(self.params.isolation)
     }
 
-    /// Takes a new round through all partitions. Returns it with its bytes.
+    /// Runs a new round over all partitions. Returns the round and the number of bytes read.
     async fn read_round(self: &Arc<Self>, mut round: FetchRound) -> (FetchRound, usize) {
         if !self.read_on(&mut round, BatchSelection::read_now) {
             round = Box::pin(self.read_rest(round)).await;
@@ -359,7 +363,7 @@ impl Fetch {
         })
     }
 
-    /// What the partitions say to the follower that fetches, in order; nothing for a consumer.
+    /// Each partition's admission result for the fetching follower, in order; empty for a consumer.
     fn admit_follower(&self, first: bool) -> Vec<Result<FollowerThrottle, ErrorCode>> {
         let Some(follower) = self.params.follower else { return Vec::new() };
         let admit = |(partition, wanted): &FetchTarget| {
@@ -391,7 +395,7 @@ impl Fetch {
             };
             let preferred_replica = partition.best_follower(&self.params.rack_brokers, wanted.offset);
             let ask = throttle.limit(self.ask(wanted, round.bytes, round.bytes_max));
-            // A consumer that is sent to another replica gets no records from this one.
+            // A consumer that is redirected to another replica gets no records from this one.
             let ask = if preferred_replica.is_some() { ask.without_records() } else { ask };
             // A disk read costs a whole block, even if nothing in it fits into what is left of the response.
             let is_late = round.bytes > 0 && round.deadline.is_some_and(|deadline| self.env.now() >= deadline);
@@ -424,7 +428,7 @@ impl Fetch {
 
     /// Reads the round's next partition as ranges of files, if the fetch is streamed and on a blocking thread.
     fn read_ranges(&self, round: &mut FetchRound, partition: &Arc<Partition>, ask: &ReadRequest) -> Option<Read> {
-        // A replica would keep whatever it is sent, so it gets the very bytes that were verified.
+        // A replica stores whatever it receives, so it gets exactly the bytes that were verified.
         let valid_for = round.deadline.and(self.streamed).filter(|_| self.params.isolation != Isolation::LogEnd)?;
         let (read, ranges) = partition.read_ranges(ask, valid_for)?;
         round.deferred.insert(round.reads.len(), DeferredBatches::of_ranges(partition, ranges));
@@ -440,7 +444,7 @@ impl Fetch {
         }
     }
 
-    /// What to read from a partition after `bytes` of at most `bytes_max` were read from others.
+    /// What to read from a partition, given that `bytes` out of `bytes_max` were already read from other partitions.
     fn ask(&self, wanted: &PartitionFetch, bytes: usize, bytes_max: usize) -> ReadRequest {
         let left = bytes_max.saturating_sub(bytes);
         ReadRequest {
@@ -455,28 +459,28 @@ impl Fetch {
     }
 }
 
-/// How far one round over the partitions has come.
+/// The progress of one round over the partitions.
 #[derive(Default)]
 struct FetchRound {
     reads: Reads,
     deferred: DeferredReads,
-    /// For the batches in `reads`, if the fetch is streamed.
+    /// The memory for the batches in `reads`, if the fetch is streamed.
     memory: Option<RecordMemory>,
     bytes: usize,
-    /// The limit of the fetch, or the memory that it got if that is less.
+    /// The byte limit of the fetch, or the memory that it could reserve if that is less.
     bytes_max: usize,
-    /// That limit has cut a read short, so later partitions get only what is in memory.
+    /// The byte limit has cut a read short, so later partitions are read only from memory.
     is_full: bool,
     /// Set once the round reads from the disk.
     deadline: Option<Instant>,
-    /// The answer must not wait, however few bytes it has.
+    /// The response must be sent without waiting, however few bytes it has.
     is_urgent: bool,
-    /// What the partitions said to the follower.
+    /// Each partition's admission result for the follower.
     admitted: Vec<Result<FollowerThrottle, ErrorCode>>,
 }
 
 impl FetchRound {
-    /// Returns the bytes of the read.
+    /// Adds a read to the round, and returns its size in bytes.
     fn push(&mut self, read: Result<Read, ErrorCode>, is_urgent: bool) -> usize {
         let deferred = self.deferred.get(&self.reads.len()).map_or(0, DeferredBatches::bytes);
         let bytes = read.as_ref().map_or(0, Read::bytes) + deferred;

@@ -1,10 +1,11 @@
-//! Fetching from leaders: `num.replica.fetchers` tasks per leader, each with one request under way for all its
-//! partitions (Kafka's `ReplicaFetcherManager`, `AbstractFetcherThread`). Replicas that are not in sync have fetchers
-//! of their own, so that no acknowledgement waits for the disk reads of one that catches up.
+//! Replica fetchers: `num.replica.fetchers` tasks per leader, each with one request in flight for all of its partitions
+//! (Kafka's `ReplicaFetcherManager`, `AbstractFetcherThread`). Out-of-sync replicas have separate fetchers, so that no
+//! acknowledgement waits for the disk reads of a replica that is catching up.
 //!
-//! Invariants: a partition is with at most one fetcher. A request acknowledges only what is on disk; a sync that ends
-//! while the request is under way is reported at once. A partition whose fetch failed pauses alone; one whose epoch is
-//! over waits for the next image. The partitions of a fetcher are replaced as a whole.
+//! Invariants: a partition is assigned to at most one fetcher. A request acknowledges only what is on disk; a sync that
+//! completes while the request is in flight is reported immediately. A failed fetch pauses only the affected partition;
+//! a partition whose leader epoch has ended waits for the next image. A fetcher's set of partitions is replaced as a
+//! whole.
 
 mod messages;
 mod pauses;
@@ -41,11 +42,11 @@ use ottla_peer::{Address, Connector, Peer, PeerFailed};
 use ottla_storage::producers::Producers;
 use ottla_tier_format::TierWork;
 
-/// When partitions are added, the request under way is abandoned if it takes longer than this, and this much more for
-/// each of its partitions: the next one has to list them all again.
+/// When partitions are added, the in-flight request is abandoned if it takes longer than this, plus the per-partition
+/// time below: the next request has to list all partitions again.
 const ABANDON_AFTER: Duration = Duration::from_millis(20);
 const ABANDON_AFTER_EACH: Duration = Duration::from_micros(20);
-/// How long a request may wait at the leader while partitions are left out of it until their disk has written.
+/// How long a request may wait at the leader while some partitions are left out of it until their writes complete.
 const HELD_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// What one fetcher fetches.
@@ -54,7 +55,7 @@ struct Assignment {
     address: Option<Address>,
     /// The epoch of this broker's registration.
     broker_epoch: i64,
-    /// This fetcher's part of the memory budget: half for the next response, half for writes that are not on disk.
+    /// This fetcher's share of the memory budget: half for the next response, half for writes that are not yet on disk.
     memory_bytes: usize,
     partitions: FetcherPartitions,
 }
@@ -67,7 +68,7 @@ impl Assignment {
             && ids(self) == ids(other)
     }
 
-    /// True if something here is not in `other`.
+    /// True if this assignment contains something that `other` does not.
     fn exceeds(&self, other: &Assignment) -> bool {
         let known =
             |id: &TopicIdPartition, epoch: LeaderEpoch| other.partitions.get(id).is_some_and(|one| one.1 == epoch);
@@ -80,7 +81,7 @@ struct RunningFetcher {
     task: JoinHandle<()>,
 }
 
-/// A leader, the number of one of its fetchers, and whether that is for replicas that catch up.
+/// A leader, the index of one of its fetchers, and whether that fetcher is for replicas that are catching up.
 type FetcherId = (BrokerId, u64, bool);
 
 /// The fetchers of this broker.
@@ -180,7 +181,7 @@ struct Fetcher {
     assignment: Arc<Assignment>,
     positions: FetchPositions,
     writes: FollowerWrites,
-    /// The last partition that got records: the next request begins after it, so that no partition starves.
+    /// The last partition that received records. The next request starts after it, so that no partition starves.
     served_last: Option<TopicIdPartition>,
     peer: Option<Peer>,
     sync_timer: ReusedTimer,
@@ -248,13 +249,13 @@ impl Fetcher {
         Duration::from_millis(self.config.load().broker().replica_socket_timeout_ms.max(1) as u64)
     }
 
-    /// Closes the connection, so that the leader answers no request that was sent on it.
+    /// Closes the connection, so that the leader does not respond to any request that was sent on it.
     fn disconnect(&mut self) {
         self.peer = None;
         self.positions.session.end();
     }
 
-    /// Waits for another assignment, for writes to end, or for `pause`.
+    /// Waits for a new assignment, for writes to complete, or for `pause` to elapse.
     async fn idle(&mut self, pause: Option<Duration>) {
         tokio::select! {
             biased;
@@ -264,7 +265,7 @@ impl Fetcher {
         }
     }
 
-    /// Waits for the writes that the next request had better acknowledge itself.
+    /// Waits for the writes that are best acknowledged by the next fetch request itself.
     async fn wait_for_syncs(&mut self) {
         loop {
             let until = self.writes.awaited_until(self.positions.session.may_fetch_ahead());
@@ -275,7 +276,7 @@ impl Fetcher {
                 None => ended.now_or_never(),
             };
             let Some(ended) = ended else { return };
-            // The next request acknowledges nothing of a full directory.
+            // The next request acknowledges nothing for a full directory.
             if self.writes.full().is_empty() { self.note_written(ended) } else { self.report_written(ended) }
         }
     }
@@ -307,7 +308,7 @@ impl Fetcher {
 
     /// Sends one Fetch request. `None` if it was abandoned for partitions that were added meanwhile.
     async fn fetch(&mut self, peer: &Peer) -> Option<Result<FetchResponse, PeerFailed>> {
-        // The response must come in time for the next request to take up partitions that are left out now.
+        // The response must arrive in time for the next request to include the partitions that are left out now.
         let paused = self.positions.pauses.next().map(|until| until.saturating_duration_since(self.env.now()));
         let held = self.positions.waits_for_disk().then_some(HELD_WAIT_MAX);
         let wait_max = paused.into_iter().chain(held).min().unwrap_or(Duration::MAX);
@@ -338,7 +339,7 @@ impl Fetcher {
         }
     }
 
-    /// Notes writes that have ended, and tells the leader of the new durable ends.
+    /// Records completed writes, and reports the new durable end offsets to the leader.
     fn report_written(&mut self, ended: Vec<WriteOutcome>) {
         let session = &self.positions.session;
         if let Some(peer) = self.peer.as_ref().filter(|_| session.may_fetch_ahead()) {
@@ -391,7 +392,7 @@ impl Fetcher {
                         partition.truncate_to_divergence(&at, diverging).await
                     })))
                 }
-                // They are fetched again when the directory has room.
+                // The records are fetched again once the directory is no longer full.
                 LeaderResponse::Records(sent) if !sent.batches.is_empty() && self.writes.is_full_for(partition) => {
                     continue;
                 }
@@ -421,7 +422,7 @@ impl Fetcher {
             _ if self.assignment.partitions.get(&id).is_none_or(|(_, epoch)| *epoch != at.epoch) => {}
             Ok(()) => self.positions.pauses.end(id),
             Err(FetchFailure::Failed(FollowerError::Outdated)) => {}
-            // The broker stops.
+            // The broker is shutting down.
             Err(FetchFailure::Failed(FollowerError::Storage(_))) if self.partitions.log_dirs().is_closed() => {
                 self.positions.pauses.until_next_epoch(id, at.epoch);
             }
@@ -439,7 +440,7 @@ impl Fetcher {
                             "follower cannot append fetched records, retrying"
                         );
                     }
-                    // Often the leader does not know yet that it leads.
+                    // Often the leader has not yet learned that it is the leader.
                     outcome => {
                         tracing::debug!(
                             partition = ?partition, %leader, ?outcome,
@@ -451,12 +452,12 @@ impl Fetcher {
         }
     }
 
-    /// The leader does not have the next offset. If its log ends before this one, the leader was elected uncleanly, and
-    /// the rest of this log is truncated. If its log starts after the end of this one, this log restarts there
-    /// (`AbstractFetcherThread.fetchOffsetAndTruncate`).
+    /// Handles a leader that does not have the next offset. If its log ends before this log, the leader was elected
+    /// uncleanly, and the rest of this log is truncated. If its log starts after the end of this log, this log restarts
+    /// there (`AbstractFetcherThread.fetchOffsetAndTruncate`).
     ///
-    /// The leader answers the same to an epoch above its own, which a node has that was recovered by itself and has
-    /// rejoined. Such epochs go first.
+    /// The leader returns the same error for an epoch above its own. A node has such epochs if it was recovered on its
+    /// own and then rejoined. They are truncated first.
     async fn handle_out_of_range(
         &mut self,
         partition: &Arc<Partition>,
@@ -478,12 +479,12 @@ impl Fetcher {
         }
         let start = self.offset(partition, &at, messages::EARLIEST).await?;
         let restart = move |partition: Arc<Partition>| async move { partition.restart_at(&at, start).await };
-        // Else the leader's log has changed since its answer.
+        // Otherwise, the leader's log has changed since its response.
         Ok((start > at.from).then(|| truncation(partition, at, restart)))
     }
 
-    /// The next offset is only in the tier: this log restarts behind it, with the producers that the leader knows there
-    /// (Kafka's `TierStateMachine`).
+    /// Handles a next offset that is only in the tier: this log restarts after it, with the leader's producer state at
+    /// that point (Kafka's `TierStateMachine`).
     async fn skip_tier(
         &mut self,
         partition: &Arc<Partition>,
@@ -498,7 +499,7 @@ impl Fetcher {
         if let Some(tier) = self.partitions.replication().tier() {
             tier.meters().count(TierWork::Start, partition.topic_id(), found.is_ok().then_some(0));
         }
-        // Else the leader's new local start is not on its disk yet, or it has fetched the records back.
+        // Otherwise, the leader's new local start offset is not on its disk yet, or it has fetched the records back.
         let (start, producers) = Some(found?).filter(|(start, _)| *start > at.from).ok_or(NOT_YET)?;
         let restart = move |it: Arc<Partition>| async move { it.restart_with(&at, start, Some(producers)).await };
         Ok(Some(truncation(partition, at, restart)))
@@ -508,7 +509,7 @@ impl Fetcher {
         Ok(self.look_up(partition, at, timestamp).await?.0)
     }
 
-    /// An offset of the leader's log, and the producers before it if the log is tiered.
+    /// Looks up an offset in the leader's log, and the producer state before that offset if the log is tiered.
     async fn look_up(
         &mut self,
         partition: &Partition,
@@ -542,7 +543,7 @@ fn append(
         queued => queued?,
     };
     let kind = match partition.acks_from_memory() && partition.fetch_position().is_some() {
-        // The leader answers at once for as long as a follower's log starts before its own.
+        // The leader responds immediately as long as a follower's log starts before its own.
         _ if deletes => WriteKind::Exclusive,
         true => WriteKind::FromMemory,
         false => WriteKind::Append,
@@ -561,7 +562,7 @@ fn copy_again(partition: &Arc<Partition>, at: FetchPosition, log_start: i64) -> 
     truncation(partition, at, move |partition| async move { partition.restart_at(&at, log_start).await })
 }
 
-/// Has `truncate` run once all of the log is on disk.
+/// Returns a write that runs `truncate` once the whole log is on disk.
 fn truncation<F: Future<Output = Result<(), FollowerError>> + Send>(
     partition: &Arc<Partition>,
     at: FetchPosition,
@@ -580,9 +581,9 @@ const NOT_YET: FetchFailure = FetchFailure::Refused(ErrorCode::OffsetNotAvailabl
 /// Why a fetch of a partition failed.
 #[derive(Debug)]
 enum FetchFailure {
-    /// The leader refused it.
+    /// The leader rejected the fetch.
     Refused(ErrorCode),
-    /// This replica could not apply the answer.
+    /// This replica could not apply the response.
     Failed(FollowerError),
 }
 

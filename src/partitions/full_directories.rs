@@ -1,6 +1,6 @@
-//! The full data directories of this broker and of its followers, which tell it in every fetch request.
+//! Tracks the full data directories of this broker and of its followers, which report theirs in every fetch request.
 //!
-//! The leader of a partition takes replicas without free space out of the ISR, itself included, and does not let them
+//! The leader of a partition removes replicas without free space from the ISR, itself included, and does not let them
 //! rejoin. Invariant: it does so only while `min.insync.replicas` other replicas remain. If all disks fill up together,
 //! no leadership moves. Internal topics may use half of the reserve, so their replicas stay in sync for longer.
 
@@ -15,17 +15,17 @@ use ottla_metadata::{PartitionRegistration, directory};
 use ottla_storage::append_origin::AppendOrigin;
 use ottla_storage::dirs::DataDir;
 
-/// The encoding of one directory: its ID and its [`DirectoryFullness`].
+/// The encoded size of one directory: its ID and its [`DirectoryFullness`].
 const ENTRY_BYTES: usize = 17;
-/// More directories of one follower are ignored.
+/// The maximum number of directories per follower. Any more are ignored.
 const DIRECTORIES_MAX: usize = 1024;
 
 /// What a data directory rejects for lack of space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DirectoryFullness {
-    /// The records of producers.
+    /// Records from producers.
     ForClients = 1,
-    /// The records of internal topics too.
+    /// Records of internal topics as well.
     ForAll = 2,
 }
 
@@ -80,8 +80,8 @@ impl FullDirectories {
         self.change(follower, |_| field.chunks(ENTRY_BYTES).take(DIRECTORIES_MAX).filter_map(entry).collect());
     }
 
-    /// True if a replica of `topic` in this directory of `broker` rejects records. The controller may not know the
-    /// directory yet; then any directory of the broker counts.
+    /// True if a replica of `topic` in this directory of `broker` rejects records. If the controller does not know the
+    /// replica's directory yet, every directory of the broker is considered.
     pub(crate) fn rejects(&self, broker: BrokerId, home: KafkaUuid, topic: &str) -> bool {
         let all = self.0.load();
         let mut full = all.get(&broker).into_iter().flatten();

@@ -1,7 +1,8 @@
-//! The task that proposes ISR changes to the controller, and the one that detects lagging followers (Kafka's
+//! The task that proposes ISR changes to the controller, and the task that detects lagging followers (Kafka's
 //! `AlterPartitionManager` and `ReplicaManager.maybeShrinkIsr`).
 //!
-//! Invariant: one request is under way at a time, so a proposal is answered before the partition makes another one.
+//! Invariant: only one request is in flight at a time, so a proposal gets its response before the partition makes
+//! another.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,9 @@ use ottla_base::env::Env;
 use ottla_base::ids::TopicIdPartition;
 use ottla_metadata::{AlterPartition, Metadata};
 
-/// Most changes in one request: the controller accepts as many records at once.
+/// The maximum number of changes in one request: the controller accepts this many records at once.
 const PROPOSALS_MAX: usize = 1000;
-/// The shortest and the longest pause before unanswered proposals are sent again.
+/// The minimum and maximum backoff before proposals without a response are retried.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
@@ -27,7 +28,7 @@ pub struct IsrChanges {
 }
 
 impl IsrChanges {
-    /// Sends proposals for ever.
+    /// Sends proposals forever.
     pub async fn run(self) {
         let mut retry = RETRY_MIN;
         loop {
@@ -42,9 +43,9 @@ impl IsrChanges {
         }
     }
 
-    /// True if some proposals must be sent again later.
+    /// Sends the partitions' proposals. Returns true if some must be retried later.
     async fn propose(&self, proposing: Vec<TopicIdPartition>) -> bool {
-        // A partition that is gone or no longer leads has nothing to propose.
+        // A partition that is no longer hosted or led here has nothing to propose.
         let hosted = proposing.into_iter().filter_map(|id| self.partitions.hosted(id).ok());
         let proposals = hosted.filter_map(|partition| Some((partition.isr_proposal()?, partition)));
         let (proposals, partitions): (Vec<IsrProposal>, Vec<Arc<Partition>>) = proposals.unzip();
@@ -74,7 +75,7 @@ fn change(id: TopicIdPartition, proposal: &IsrProposal) -> AlterPartition {
         leader_epoch: proposal.leader_epoch,
         partition_epoch: proposal.partition_epoch,
         isr: proposal.isr.clone(),
-        // An uncleanly elected leader has recovered as soon as it leads.
+        // An uncleanly elected leader counts as recovered as soon as it becomes leader.
         recovering: false,
     }
 }

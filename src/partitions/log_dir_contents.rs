@@ -1,6 +1,6 @@
 //! The contents of this broker's data directories, for DescribeLogDirs.
 //!
-//! Invariant: directories come in the order of `log.dirs`.
+//! Invariant: directories are listed in the order of `log.dirs`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use ottla_storage::reserve::Space;
 pub struct LogDir {
     pub path: PathBuf,
     pub online: bool,
-    /// `None` if the file system does not tell, or hangs.
+    /// `None` if the file system does not report its space, or hangs.
     pub space: Option<Space>,
-    /// What is hosted there, in the order of topic ids and indexes.
+    /// The logs in the directory, sorted by topic id and partition index.
     pub logs: Vec<HostedLog>,
 }
 
@@ -29,9 +29,9 @@ pub struct LogDir {
 pub struct HostedLog {
     pub partition: Arc<Partition>,
     pub bytes: u64,
-    /// Committed records that the log lacks; `None` if nothing is known of it.
+    /// The number of committed records that the log is missing; `None` if unknown.
     pub lag: Option<i64>,
-    /// It will replace the log in another directory; its lag is what it lacks of that.
+    /// True if this log will replace the log in another directory. Its lag is then relative to that log.
     pub is_future: bool,
 }
 

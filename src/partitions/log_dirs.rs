@@ -1,6 +1,6 @@
-//! The data directories of this broker (`log.dirs`), without regard to the partitions in them.
+//! The data directories of this broker (`log.dirs`), independent of the partitions in them.
 //!
-//! Invariant: clients and operators know a directory by its absolute path.
+//! Invariant: clients and operators identify a directory by its absolute path.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::unix::fs::MetadataExt;
@@ -21,19 +21,19 @@ use ottla_metrics::HistogramReading;
 use ottla_storage::dirs::{DataDir, DirCare, LockedDir};
 use ottla_storage::engine::{StorageFigures, Write};
 
-/// Most preferred directories that are remembered; a new one then replaces the oldest.
+/// The maximum number of preferred directories that are remembered. Beyond that, a new one replaces the oldest.
 const PREFERRED_MAX: usize = 10_000;
 
-/// A data directory that could not be opened at the start: its disk failed, or what is on it is damaged.
+/// A data directory that could not be opened at startup, because its disk failed or its contents are damaged.
 pub struct LostDir {
-    /// Its place in `log.dirs`, from 0.
+    /// Its zero-based position in `log.dirs`.
     pub index: usize,
     pub path: PathBuf,
-    /// Held as long as this broker runs, if it could be had.
+    /// The directory lock, if it could be acquired. Held as long as this broker runs.
     pub lock: Option<LockedDir>,
 }
 
-/// The directories in which partitions are to be created that are not here yet, oldest first (Kafka's
+/// The directories in which to create partitions that are not hosted here yet, oldest first (Kafka's
 /// `LogManager.preferredLogDirs`).
 #[derive(Default)]
 pub(super) struct PreferredLogDirs(VecDeque<(TopicName, PartitionIndex, KafkaUuid)>);
@@ -47,7 +47,7 @@ impl PreferredLogDirs {
         self.0.push_back((topic, index, directory));
     }
 
-    /// Returns the preference of a partition, and forgets it.
+    /// Removes and returns the preferred directory of a partition.
     pub(super) fn take(&mut self, topic: &TopicName, index: PartitionIndex) -> Option<KafkaUuid> {
         let at = self.0.iter().position(|(name, number, _)| name == topic && *number == index)?;
         self.0.remove(at).map(|(_, _, directory)| directory)
@@ -65,7 +65,8 @@ pub struct LogDirs {
     /// The directories hold a pending registration for this run of the broker.
     pub(super) has_pending_registration: AtomicBool,
     pub(super) all_failed: watch::Sender<bool>,
-    /// Partitions whose logs are kept here although the metadata does not know them, or places them elsewhere.
+    /// The number of partitions whose logs are kept here although the metadata does not know them, or assigns them
+    /// elsewhere.
     pub unclaimed: AtomicUsize,
     /// The topics of those logs.
     pub(super) unclaimed_topics: Mutex<BTreeSet<TopicId>>,
@@ -73,9 +74,9 @@ pub struct LogDirs {
     pub(super) set_aside: Mutex<Vec<KafkaUuid>>,
     /// The previous run could not rebuild a damaged index.
     pub(super) has_failed_rebuild: bool,
-    /// This run ends in order to rebuild one.
+    /// This run is shutting down in order to rebuild a damaged index.
     pub(super) is_rebuilding: AtomicBool,
-    /// Figures of the log cleaner.
+    /// Log cleaner statistics.
     pub cleaner: CleanerFigures,
 }
 
@@ -103,12 +104,12 @@ impl LogDirs {
         self.open.iter().filter(|directory| directory.engine().failure().is_none())
     }
 
-    /// Id and path of every directory that was opened at the start.
+    /// The id and path of every directory that was opened at startup.
     pub fn paths(&self) -> impl Iterator<Item = (KafkaUuid, &Path)> {
         self.open.iter().map(|directory| (directory.id, directory.path.as_path()))
     }
 
-    /// What the directories that are online may still take, above their reserves; `None` if none tells. Blocking.
+    /// The free space of the online directories, excluding their reserves; `None` if none reports it. Blocking.
     pub fn free_bytes(&self) -> Option<u64> {
         let online = self.open.iter().filter(|directory| directory.engine().failure().is_none());
         let free = online.filter_map(|directory| {
@@ -119,35 +120,35 @@ impl LogDirs {
         free.collect::<BTreeMap<_, _>>().into_values().reduce(u64::saturating_add)
     }
 
-    /// The ids of the directories that take no new partitions.
+    /// The ids of the directories that accept no new partitions.
     pub fn cordoned(&self, config: &Config) -> Vec<KafkaUuid> {
         self.paths().filter(|(_, path)| is_cordoned(config, &absolute(path))).map(|(id, _)| id).collect()
     }
 
-    /// How many directories are offline, and how many `log.dirs` names.
+    /// The number of offline directories, and the total number in `log.dirs`.
     pub fn offline(&self) -> (usize, usize) {
         let all = self.open.len() + self.lost.len();
         (all - self.online().count(), all)
     }
 
-    /// The ids of directories that failed since the start.
+    /// The ids of the directories that have failed since startup.
     pub fn failed(&self) -> Vec<KafkaUuid> {
         let failed = self.open.iter().filter(|directory| directory.engine().failure().is_some());
         failed.map(|directory| directory.id).collect()
     }
 
-    /// Makes every directory refuse records as if its disk were full, or stops that.
+    /// Makes every directory reject records as if its disk were full, or undoes that.
     pub fn pretend_full(&self, is_full: bool) {
         self.open.iter().for_each(|directory| directory.reserve().pretend_reached(is_full));
     }
 
-    /// Directories in which records are refused for want of space.
+    /// The directories that reject records for lack of space.
     pub fn full(&self) -> Vec<&Path> {
         self.online().filter(|directory| directory.is_full()).map(|directory| directory.path.as_path()).collect()
     }
 
     /// Waits until the last directory has failed and its partitions are offline, and returns an error message. The
-    /// process must end then, as Kafka's does (`ReplicaManager.handleLogDirFailure`).
+    /// process must then exit, as Kafka does (`ReplicaManager.handleLogDirFailure`).
     pub async fn all_failed(&self) -> String {
         let mut all_failed = self.all_failed.subscribe();
         // The sender lives in `self`: waiting cannot fail.
@@ -156,12 +157,12 @@ impl LogDirs {
         format!("log.dirs: all data directories have failed ({})", paths.join(", "))
     }
 
-    /// Group commits (one sync each) since the start.
+    /// The number of group commits (one sync each) since startup.
     pub fn group_commits(&self) -> u64 {
         self.open.iter().map(|directory| directory.engine().groups()).sum()
     }
 
-    /// How long they took, in all directories.
+    /// The durations of the group commits, over all directories.
     pub fn commit_times(&self) -> HistogramReading {
         self.open.iter().fold(HistogramReading::default(), |sum, directory| sum + directory.engine().commit_times())
     }
@@ -173,7 +174,7 @@ impl LogDirs {
         }
     }
 
-    /// Gives the disk space of deleted records back now, in every directory, off the async workers.
+    /// Reclaims the disk space of deleted records now, in every directory, on a blocking thread.
     pub async fn reclaim(self: &Arc<Self>, env: &Env) {
         let log_dirs = self.clone();
         env.blocking(move || {
@@ -191,24 +192,25 @@ impl LogDirs {
         .await;
     }
 
-    /// Waits until the deleted and replaced batches of these topics have left the files of all online directories.
+    /// Waits until the deleted and replaced batches of these topics are removed from the files of all online
+    /// directories.
     pub async fn purge(&self, topics: &BTreeSet<TopicId>) -> Result<(), String> {
         let purges = join_all(self.online().map(|directory| directory.engine().purge(topics.clone()))).await;
         purges.into_iter().try_for_each(|purged| purged.map_err(|failure| failure.to_string()))
     }
 
-    /// True if a log of the topic may be kept here that no partition uses.
+    /// True if this broker may hold a log of the topic that no partition uses.
     pub fn has_unclaimed(&self, topic: TopicId) -> bool {
         let has_set_aside = !self.set_aside.lock().is_empty();
         has_set_aside || self.unclaimed_topics.lock().contains(&topic)
     }
 
-    /// Bytes of old batches that were put in the order of their partitions since the start.
+    /// The bytes of old batches that have been rearranged into partition order since startup.
     pub fn arranged_bytes(&self) -> u64 {
         self.storage_figures().iter().map(|figures| figures.arranged_bytes).sum()
     }
 
-    /// What differs between the counts of each engine and a full pass over its rows. Blocking.
+    /// The differences between each engine's counters and a full scan of its rows. Blocking.
     pub fn audit(&self) -> Vec<String> {
         self.open
             .iter()
@@ -223,12 +225,13 @@ impl LogDirs {
         }
     }
 
-    /// The figures of each directory's files.
+    /// The file statistics of each directory.
     pub fn storage_figures(&self) -> Vec<StorageFigures> {
         self.open.iter().map(|directory| directory.engine().figures()).collect()
     }
 
-    /// True from the moment that [`LogDirs::close`] begins. A write that is refused then is no fault of a disk.
+    /// True from the moment that [`LogDirs::close`] begins. A write that is rejected after that does not indicate a
+    /// disk fault.
     pub(super) fn is_closed(&self) -> bool {
         self.open.iter().any(|directory| directory.engine().is_closed())
     }
@@ -251,14 +254,14 @@ impl LogDirs {
         if directory.engine().failure().is_some() { Err(ErrorCode::KafkaStorageError) } else { Ok(directory) }
     }
 
-    /// While the permit is held, no future log replaces the log of its partition: a backup that copies one directory
-    /// after the other finds every log in one of them. `None` if the broker stops.
+    /// While the permit is held, no future log replaces the log of its partition, so a backup that copies one directory
+    /// after another finds every log in one of them. `None` if the broker is shutting down.
     pub async fn hold_moves(&self) -> Option<OwnedSemaphorePermit> {
         self.replacing.clone().acquire_owned().await.ok()
     }
 }
 
-/// True if `cordoned.log.dirs` names the directory, so that it takes no new partitions (KIP-1066).
+/// True if `cordoned.log.dirs` lists the directory, so that it accepts no new partitions (KIP-1066).
 pub fn is_cordoned(config: &Config, absolute_path: &Path) -> bool {
     let mut cordoned = config.broker().cordoned_log_dirs.iter();
     cordoned.any(|path| path == "*" || Path::new(path) == absolute_path)

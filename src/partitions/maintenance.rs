@@ -1,6 +1,6 @@
-//! The tasks that have each data directory's engine seal its value files and reclaim its disk space.
+//! The storage maintenance tasks, which make each data directory's engine seal its value files and reclaim disk space.
 //!
-//! Invariant: every directory has a task of its own, so a slow one holds up no other.
+//! Invariant: every directory has its own task, so a slow directory does not delay the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use ottla_storage::engine::{EngineLayout, MaintenanceRules};
 /// The pause when nothing is due, and the longest one after failures.
 const PAUSE: Duration = Duration::from_secs(1);
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Sorting what is read back uses the page cache, up to one part in this many of the broker's memory.
+/// Sorting the data that is read back uses the page cache, up to the broker's memory divided by this number.
 const SORT_SHARE: u64 = 4;
 
-/// The upkeep of all data directories.
+/// Storage maintenance for all data directories.
 pub struct StorageUpkeep {
     pub env: Env,
     pub partitions: Partitions,
@@ -28,7 +28,7 @@ pub struct StorageUpkeep {
 }
 
 impl StorageUpkeep {
-    /// Runs for ever.
+    /// Runs forever.
     pub async fn run(self) {
         join_all(self.partitions.log_dirs().open.iter().map(|directory| self.keep_up(directory))).await;
     }

@@ -1,9 +1,10 @@
-//! How fast this broker, as a leader, feeds the replicas that the controller adds
+//! Limits how fast this broker, as a leader, sends data to the replicas that the controller adds
 //! (`ottla.balance.throttle.bytes.per.second`).
 //!
-//! Every leader sees all moves in the image, and takes its share of the rate: so the limit holds for what a broker
-//! sends and for what one receives. What is produced to a moving partition may be copied on top, or a partition that
-//! is written faster than the throttle would never catch up. Pure but for its mutex: time is an argument.
+//! Every leader sees all moves in the image and takes its share of the rate, so the limit applies both to what a broker
+//! sends and to what it receives. Records produced to a moving partition may be copied in addition to that rate;
+//! otherwise a partition that is written faster than the throttle would never catch up. Pure except for its mutex: time
+//! is an argument.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,27 +14,27 @@ use parking_lot::Mutex;
 use ottla_base::ids::{BrokerId, TopicIdPartition};
 use ottla_metadata::{ClusterImage, own_moves};
 
-/// What was produced during a longer pause of the follower is backlog like any other.
+/// Records produced while the follower pauses for longer than this count as ordinary backlog.
 const CREDIT_PAUSE_MAX_MS: u64 = 5000;
 
-/// A response holds what the rate permits in this time, since producers on the follower wait while it is written. It is
-/// no smaller than a block on the disk.
+/// A response holds what the rate permits in this time, because producers on the follower wait while it is written. It
+/// is never smaller than a block on disk.
 const PORTION_MS: i128 = 20;
 const PORTION_BYTES_MIN: usize = 256 << 10;
 
 /// The throttle of one leader.
 #[derive(Default)]
 pub struct MoveThrottle {
-    /// Spares other fetches the lock.
+    /// Lets fetches skip the lock when there are no moves.
     has_moves: AtomicBool,
     feeds: Mutex<BTreeMap<BrokerId, MoveFeed>>,
 }
 
-/// The moves to one broker. A debt outlasts its move, so that many small partitions are throttled too.
+/// The moves to one broker. A negative allowance outlasts its move, so that many small partitions are throttled too.
 #[derive(Default)]
 struct MoveFeed {
     bytes_per_second: u64,
-    /// Thousandths of a byte that may be sent; below zero after a fetch that was larger.
+    /// How much may be sent, in thousandths of a byte; negative after a fetch that exceeded it.
     allowance: i128,
     at_ms: u64,
     /// When each partition was last fetched, and how many bytes had been produced to it then.
@@ -41,7 +42,7 @@ struct MoveFeed {
 }
 
 impl MoveThrottle {
-    /// Takes the moves of an image that `node` leads.
+    /// Updates the throttle with the moves in `image` whose partitions `node` leads.
     pub fn follow(&self, image: &ClusterImage, node: BrokerId, bytes_per_second: u64) {
         let moves = own_moves(image).into_iter().filter_map(|(topic, index, _)| {
             let partition = image.topics.by_id(topic)?.partition(index)?;
@@ -50,12 +51,12 @@ impl MoveThrottle {
         self.share(&moves.collect::<Vec<_>>(), node, bytes_per_second);
     }
 
-    /// The bytes of the partition that `follower` may get now; `None` unless it moves there. `produced` counts the
-    /// bytes that the partition has taken.
+    /// How many bytes of the partition `follower` may receive now; `None` unless the partition is moving to it.
+    /// `produced` is the count of bytes produced to the partition.
     pub fn allowed(&self, id: TopicIdPartition, follower: BrokerId, produced: u64, now_ms: u64) -> Option<usize> {
         self.with_feed(id, follower, |feed| {
             let rate = i128::from(feed.bytes_per_second);
-            // A follower that got nothing asks again within a second. The time before the first move earns nothing.
+            // A follower that got nothing fetches again within a second. No allowance accrues before the first move.
             let saved_max = if feed.partitions.values().any(Option::is_some) { rate * 1000 } else { 0 };
             let earned = feed.allowance + rate * i128::from(now_ms.saturating_sub(feed.at_ms));
             feed.allowance = earned.min(feed.allowance.max(saved_max));
@@ -75,7 +76,8 @@ impl MoveThrottle {
         self.with_feed(id, follower, |feed| feed.allowance -= i128::from(bytes) * 1000);
     }
 
-    /// `moves` are those of the whole cluster, each with its leader and the broker that it adds.
+    /// Computes this leader's share of the rate. `moves` covers the whole cluster, each with its leader and the broker
+    /// that it adds.
     fn share(&self, moves: &[(TopicIdPartition, BrokerId, BrokerId)], node: BrokerId, bytes_per_second: u64) {
         let led = || moves.iter().filter(|(_, leader, _)| *leader == node);
         let mut feeds = self.feeds.lock();

@@ -1,8 +1,8 @@
-//! Moves of replicas between the data directories of this broker: the request, and the tasks that carry it out
-//! (KIP-113; Kafka's `ReplicaManager.alterReplicaLogDirs` and `ReplicaAlterLogDirsManager`).
+//! Moves replicas between the data directories of this broker: the request, and the tasks that execute it (KIP-113;
+//! Kafka's `ReplicaManager.alterReplicaLogDirs` and `ReplicaAlterLogDirsManager`).
 //!
-//! Invariant: at most one task moves a partition, and stays with it until the move is done or cancelled, or a disk
-//! failed.
+//! Invariant: at most one task moves a partition. It keeps the partition until the move completes or is cancelled, or a
+//! disk fails.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
 use ottla_config::Config;
 
-/// How long a move waits for something that is about to happen, and for the rate.
+/// How long a move sleeps while it waits for an imminent event, or for the rate limit.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl LogDirs {
-    /// Moves a replica to the directory at `path`, or has it created there if it is not here yet. Errors:
-    /// `LogDirNotFound` if there is no such directory; `KafkaStorageError` if it is offline, or any other that may have
-    /// a copy of the replica; `InvalidReplicaAssignment` if it is cordoned (KIP-1066); the error in `hosted` if the
-    /// replica is not here.
+    /// Moves a replica to the directory at `path`, or arranges for it to be created there if it is not hosted here yet.
+    /// Errors: `LogDirNotFound` if there is no such directory; `KafkaStorageError` if it is offline, or if any other
+    /// directory that may have a copy of the replica is; `InvalidReplicaAssignment` if it is cordoned (KIP-1066); the
+    /// error in `hosted` if the replica is not hosted here.
     pub fn move_replica(
         &self,
         (topic, index): (&TopicName, PartitionIndex),
@@ -46,7 +46,7 @@ impl LogDirs {
     }
 }
 
-/// The tasks.
+/// The tasks that move replicas between data directories.
 #[derive(Clone)]
 pub struct Moves {
     pub env: Env,
@@ -55,7 +55,8 @@ pub struct Moves {
 }
 
 impl Moves {
-    /// Starts moving for ever: as many replicas at a time as `num.replica.alter.log.dirs.threads`, or directories.
+    /// Starts the tasks, which run forever and move one replica each at a time. Their number is
+    /// `num.replica.alter.log.dirs.threads`, or else the number of directories.
     pub async fn run(self) {
         let threads = self.config.load().broker().num_replica_alter_log_dirs_threads;
         let threads = threads.and_then(|threads| usize::try_from(threads).ok()).filter(|threads| *threads > 0);
@@ -108,7 +109,7 @@ impl Moves {
         }
     }
 
-    /// Waits while more was copied than may be (`replica.alter.log.dirs.io.max.bytes.per.second`).
+    /// Waits while the copy rate exceeds `replica.alter.log.dirs.io.max.bytes.per.second`.
     async fn wait_for_rate(&self) {
         let quota = &self.partitions.replication().quotas.alter_log_dirs;
         loop {

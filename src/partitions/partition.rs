@@ -1,12 +1,12 @@
-//! One hosted partition: its role, its log, its high watermark, and the requests that wait for them. The files of the
-//! folder add what a partition does: append, read, lead, follow, mirror, delete, compact, move, repair.
+//! One hosted partition: its role, its log, its high watermark, and the requests that wait on them. The submodules
+//! implement a partition's operations: append, read, lead, follow, mirror, delete, compact, move, repair.
 //!
-//! Invariants: `log_start ≤ last_stable ≤ high_watermark ≤ durable_end ≤ log_end`. The high watermark never passes what
-//! is on stable storage here, so no consumer sees a record that a power cut can take away; only with
-//! `ottla.ack.from.memory` it does. It moves back only when an unclean election has truncated committed records. (While
-//! a log that has just moved to another directory is synced there, `durable_end` may be lower: the old log has the
-//! rest.) Each partition has one short mutex, never held across an await. Offsets are assigned and writes queued under
-//! it, so records are written in the order of offsets.
+//! Invariants: `log_start ≤ last_stable ≤ high_watermark ≤ durable_end ≤ log_end`. Except with `ottla.ack.from.memory`,
+//! the high watermark never passes what is on stable storage here, so no consumer sees a record that a power failure
+//! could lose. It moves back only when an unclean election has truncated committed records. (While a log that has just
+//! moved to another directory is being synced there, `durable_end` may be lower: the old log has the rest.) Each
+//! partition has one mutex, which is held briefly and never across an await. Offsets are assigned and writes are queued
+//! under it, so records are written in offset order.
 
 pub(super) mod appending;
 pub(super) mod cleaning;
@@ -67,85 +67,89 @@ enum Role {
     Leading(LeaderEpoch),
     /// Another broker leads in this epoch, or none does.
     Following(LeaderEpoch),
-    /// Requests are refused with this error.
+    /// Requests are rejected with this error.
     Offline(ErrorCode),
 }
 
-/// Whether the leader copies the partition from another cluster, and so refuses clients that write.
+/// Whether the leader copies the partition from another cluster, and therefore rejects client writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum MirrorMode {
     Off,
     Copying,
-    /// It will soon take them, so they should try again.
+    /// Client writes will soon be accepted, so clients should retry.
     Stopping,
 }
 
 /// The state of a partition, under its mutex.
 struct Core {
     role: Role,
-    /// `None` once the partition is deleted, and if its directory was lost before the start.
+    /// `None` once the partition is deleted, or if its directory was lost before startup.
     log: Option<PartitionLog>,
     /// Everything below is on stable storage.
     durable_end: Offset,
-    /// The batches from here to the log end count without a sync; the largest offset if the last one needs its sync.
+    /// The batches from this offset to the log end are acknowledged without a sync; the maximum offset if the last
+    /// batch needs a sync.
     from_memory_since: Offset,
-    /// Where the log starts on stable storage. Clients see this one, since a crash cannot take it back. The log itself
-    /// may start later, for as long as a write takes.
+    /// The log start offset on stable storage. Clients see this one, since a crash cannot revert it. The log itself may
+    /// start later while a write is in progress.
     durable_start: Offset,
     high_watermark: Offset,
-    /// `None` until something waits: most of very many partitions are quiet.
+    /// `None` until something waits, because most partitions are idle when there are very many.
     waiters: Option<Box<Waiters>>,
     /// The partition epoch of the newest registration that took effect.
     partition_epoch: i32,
     /// What a leader knows of its replicas; `None` for a follower.
     replicas: Option<Replicas>,
-    /// The first epoch since which this replica has led without a break. What was in its log then is still there.
+    /// The epoch since which this replica has been leader without interruption. What was in its log then is still
+    /// there.
     leading_since: LeaderEpoch,
     /// The leader that a follower follows, and the high watermark that it last sent.
     leader: Option<BrokerId>,
     leader_high_watermark: Offset,
-    /// Until when a follower continues a copy that began with an empty log ([`compaction_gaps`]); 0 if it makes none.
+    /// Until when a follower may continue a copy that began with an empty log ([`compaction_gaps`]); 0 if there is no
+    /// such copy.
     new_copy_until_ms: u64,
-    /// Raised by work that interrupts other work ([`log_work`]): what was read from the log before is out of date.
+    /// Incremented by work that interrupts other work ([`log_work`]): anything read from the log earlier is out of
+    /// date.
     log_version: u16,
     /// Truncations that are not on disk yet: a crash would bring the truncated records back.
     truncations_under_way: u16,
     mirror: MirrorMode,
     moving: LogMove,
-    /// Those that the log has not carried out, or that are not complete everywhere.
+    /// The erasures that the log has not applied yet, or that are not complete on all replicas.
     erasures: Erasures,
-    /// The newest order that the log lacks and that has yet to be loaded from the archive; 0 if there is none.
+    /// The newest job that the log has not applied and that has yet to be loaded from the archive; 0 if there is none.
     lacked_job: u32,
-    /// The producers that the memory budget knows of.
+    /// The number of producers that are accounted for in the memory budget.
     counted_producers: u32,
     work: RunningWork,
-    /// The set of [`withdrawing::WithdrawalCause`]s that hold.
+    /// The set of active [`withdrawing::WithdrawalCause`]s.
     withdrawals: u8,
-    /// Transactions that may begin here, of a leader. `None` until a producer asks.
+    /// On a leader, the transactions that may begin here. `None` until a producer requests a verification.
     verifications: Option<Box<Verifications>>,
     /// `None` unless the partition is tiered. Its log and `durable_start` then are the local part.
     tier: Option<Box<TierState>>,
 }
 
-/// What a tiered partition knows beside its log.
+/// The state of a tiered partition, in addition to its log.
 #[derive(Default)]
 struct TierState {
-    /// The end of the metadata log in the image that `remote` is from.
+    /// The metadata log end offset of the image that `remote` came from.
     version: Offset,
-    /// For a request to the bucket to wake when it ends.
+    /// The partition to wake when a request to the bucket completes.
     partition: Weak<Partition>,
     /// `None` until something was uploaded or deleted.
     remote: Option<RemoteLog>,
-    /// The runs before those of `remote`, which indexes in the bucket list.
+    /// The runs that precede those of `remote`. They are listed by indexes in the bucket.
     span: Option<Arc<IndexedSpan>>,
     /// The bucket may hold records that `remote` lacks: see `TierStanding::awaits_manifest`.
     awaits_manifest: bool,
-    /// That was so since this replica last began an epoch as leader.
+    /// `awaits_manifest` has been true since this replica last began an epoch as leader.
     has_awaited_manifest: bool,
-    /// On the leader: since when records wait for their upload, and since when they are due.
+    /// On the leader: since when records have been waiting for upload, and since when the upload has been due.
     waiting_since_ms: Option<WallMillis>,
     due_since_ms: Option<WallMillis>,
-    /// On a follower: the local start of its leader.
+    /// On a follower: the leader's local log start offset.
     leader_start: Option<Offset>,
 }
 
@@ -163,8 +167,8 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Hosts a partition, offline until a registration gives it a role. Without a log, because its directory is lost or
-    /// there is none for it, every request is refused.
+    /// Hosts a partition, which is offline until a registration gives it a role. If it has no log, because its
+    /// directory is lost or no directory is available for it, every request is rejected.
     pub fn host(
         env: &Env,
         replication: &Arc<ReplicationContext>,
@@ -202,7 +206,7 @@ impl Partition {
         self.id.partition
     }
 
-    /// The topic's settings now.
+    /// The topic's current settings.
     pub fn settings(&self) -> Arc<TopicSettings> {
         self.settings.load_full()
     }
@@ -232,7 +236,7 @@ impl Partition {
     fn written(&self, directory: KafkaUuid, end: Option<Offset>, outcome: &Result<(), StorageFailure>) {
         let mut core = self.core.lock();
         if core.log.as_ref().is_some_and(|log| log.directory() != directory) {
-            // The log has moved since, with these records: a write to its new directory reports them.
+            // The log has since moved, along with these records. A write to its new directory reports them.
             return;
         }
         match (outcome, end) {
@@ -260,8 +264,8 @@ impl Partition {
         }
     }
 
-    /// True if batches outside transactions count as soon as they are appended (`ottla.ack.from.memory`). Compaction
-    /// needs everything that is committed on disk.
+    /// True if non-transactional batches are acknowledged as soon as they are appended (`ottla.ack.from.memory`). Never
+    /// true for compacted topics, because compaction needs all committed records to be on disk.
     pub(crate) fn acks_from_memory(&self) -> bool {
         let settings = self.settings.load();
         settings.ottla_ack_from_memory && !settings.cleanup_policy.compact && !internal_topics::is_internal(&self.topic)
@@ -282,16 +286,17 @@ impl Partition {
         self.core.lock().log.as_ref().map(PartitionLog::directory)
     }
 
-    /// Every producer the log knows, in the order of ids.
+    /// Every producer that the log knows, sorted by id.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         let core = self.core.lock();
         let producers = core.log.iter().flat_map(|log| log.producers().iter());
         producers.map(|(id, producer)| ActiveProducer::new(id, producer)).collect()
     }
 
-    /// Says whether a producer may write here in its transaction: [`Verified::Open`] if it has done so, else the
-    /// coordinator must be asked before the batch is appended with what this returns. `adds`: the coordinator adds the
-    /// partition to the transaction if it is not part of it.
+    /// Checks whether a producer may write to this partition in its transaction. Returns [`Verified::Open`] if it has
+    /// already done so. Otherwise, the caller must verify with the coordinator before it appends the batch with the
+    /// returned value. If `adds` is set, the coordinator adds the partition to the transaction if it is not yet part of
+    /// it.
     pub fn begin_verification(
         &self,
         producer: ProducerIdentity,
@@ -329,12 +334,12 @@ impl Partition {
         log.is_some_and(|log| log.first_unstable().is_some() && log.producers().iter().any(|(_, known)| is_late(known)))
     }
 
-    /// Refuses every request from now on, because the disk failed.
+    /// Rejects every request from now on, because the disk failed.
     pub fn take_offline(&self) {
         self.core.lock().go_offline(ErrorCode::KafkaStorageError);
     }
 
-    /// Sends the requests that wait to another broker, because the replica has moved.
+    /// Redirects waiting requests to another broker, because the replica has moved.
     pub(super) fn refuse_as_moved(&self) {
         self.core.lock().go_offline(ErrorCode::NotLeaderOrFollower);
     }
@@ -422,7 +427,7 @@ impl Core {
         }
     }
 
-    /// Refuses a client's change of a log that only its mirror changes.
+    /// Rejects a client's change to a log that only its mirror may change.
     fn check_unmirrored(&self) -> Result<(), ErrorCode> {
         match self.mirror {
             MirrorMode::Copying if !sabotage::on(sabotage::MirrorWritable) => Err(ErrorCode::PolicyViolation),
@@ -431,7 +436,7 @@ impl Core {
         }
     }
 
-    /// Fails unless this replica leads and has done so without a break since `epoch`.
+    /// Fails unless this replica is the leader and has been without interruption since `epoch`.
     fn leading_since(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         self.leading()?;
         if self.leading_since <= epoch { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
@@ -453,13 +458,15 @@ impl Core {
         if leader_only { self.leading().map(drop) } else { Ok(()) }
     }
 
-    /// Notes an append at `base`, which counts `from_memory` or once it is synced.
+    /// Records an append at `base`. It is acknowledged immediately if `from_memory` is set, and otherwise once it is
+    /// synced.
     fn note_append(&mut self, base: Offset, from_memory: bool) {
         self.from_memory_since = if from_memory { self.from_memory_since.min(base) } else { Offset::MAX };
         self.wake_end_fetches();
     }
 
-    /// This replica acknowledges everything below: the durable end, or the log end if no batch between needs its sync.
+    /// The offset below which this replica acknowledges everything: the durable end, or the log end if no batch in
+    /// between needs a sync.
     fn acknowledged_end(&self) -> Offset {
         match &self.log {
             Some(log) if self.durable_end >= self.from_memory_since => log.log_end(),
@@ -472,7 +479,7 @@ impl Core {
         self.advance_high_watermark(self.leader_high_watermark.min(self.acknowledged_end()));
     }
 
-    /// Raises the high watermark and answers the requests that waited for it.
+    /// Raises the high watermark and completes the requests that were waiting for it.
     fn advance_high_watermark(&mut self, to: Offset) {
         if to > self.high_watermark {
             self.high_watermark = to;
@@ -492,14 +499,14 @@ impl Core {
         self.fail_waits(code);
     }
 
-    /// Answers every wait with `code`: the partition changes its role.
+    /// Fails every waiter with `code`, because the partition's role is changing.
     fn fail_waits(&mut self, code: ErrorCode) {
         if let Some(mut waiters) = self.waiters.take() {
             waiters.fail(code);
         }
     }
 
-    /// Wakes the fetches up to the log end: something was appended.
+    /// Wakes the fetches that read up to the log end, after an append.
     fn wake_end_fetches(&mut self) {
         self.note_idle_fetches();
         if let Some(waiters) = &mut self.waiters {
@@ -515,7 +522,7 @@ impl Core {
         }
     }
 
-    /// Counts the requests of followers' sessions that have not visited this partition, because it had no news. Called
+    /// Accounts for the requests of follower sessions that skipped this partition because it had not changed. Called
     /// before watches are dropped.
     fn note_idle_fetches(&mut self) {
         let (Some(waiters), Some(replicas)) = (&self.waiters, &mut self.replicas) else { return };

@@ -1,19 +1,21 @@
-//! Keeps the hosted partitions in step with the cluster image: creates them, gives them roles and settings, deletes
-//! them. One task applies one image after the other.
+//! Keeps the hosted partitions consistent with the cluster image: creates them, assigns their roles and settings, and
+//! deletes them. A single task applies the images in sequence.
 //!
 //! Invariants:
+//!
 //! * A partition is hosted at most once.
-//! * A log is deleted only if the metadata says that its topic was deleted, or that its replica has moved on
+//! * A log is deleted only if the metadata says that its topic was deleted, or that its replica has moved elsewhere
 //!   (`unclaimed`).
-//! * `reconciled` rises only after every partition of an image has its role.
-//! * A log is created in the directory that the controller names. If that directory is missing, the partition is
-//!   offline, because its log may come back with the disk. Only if no directory is offline and another broker leads,
-//!   the disk counts as replaced: then an empty log is created elsewhere and fetched from the leader
-//!   (`Partition.createLogInAssignedDirectoryId`). If the controller names none and a directory was lost at the start,
-//!   the partition is offline, too. An unclean election may name another directory: the log begins anew there.
-//! * A replica whose log may have been set aside with a damaged index gets a new one only while another broker leads.
-//! * Images are ignored until one has this broker's current registration. An older one may lack topics whose logs are
-//!   here, or name this broker the leader of an epoch that it held before a restart.
+//! * `reconciled` advances only after every partition of an image has its role.
+//! * A log is created in the directory that the controller assigns. If that directory is missing, the partition is
+//!   offline, because its log may come back with the disk. The disk is considered replaced only if no directory is
+//!   offline and another broker is the leader; an empty log is then created elsewhere and fetched from the leader
+//!   (`Partition.createLogInAssignedDirectoryId`). If the controller assigns no directory and one was lost at startup,
+//!   the partition is also offline. An unclean election may assign another directory, where the log starts empty.
+//! * A replica whose log may have been set aside with a damaged index gets a new log only while another broker is the
+//!   leader.
+//! * Images are ignored until one contains this broker's current registration. An older one may lack topics whose logs
+//!   are here, or list this broker as the leader of an epoch that it held before a restart.
 //! * A topic that has not changed since the last image, settings included, is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +59,7 @@ pub enum PartitionEvent {
     Gone(Arc<Partition>),
 }
 
-/// The overrides of a topic, whether it is a mirror and in a failback, and the settings that result.
+/// A topic's overrides, whether it is a mirror, whether it is in a failback, and the resulting settings.
 type Configured = ((Arc<BTreeMap<String, String>>, [bool; 2]), Arc<TopicSettings>);
 
 /// The reconciling task's state.
@@ -66,20 +68,20 @@ pub struct Reconciler {
     partitions: Partitions,
     config: Arc<ArcSwap<Config>>,
     events: Vec<PartitionEvent>,
-    /// The incarnation of this broker, until an image has it.
+    /// This broker's incarnation id, until an image contains it.
     awaited: Option<KafkaUuid>,
     /// Stored logs that are not hosted. A partition has several after a move between directories was interrupted, or if
     /// a directory came back after it had been replaced.
     found: BTreeMap<TopicIdPartition, Vec<PartitionLog>>,
     /// The stored logs have been compared with an image.
     has_checked_unclaimed: bool,
-    /// A directory could not be read at the start.
+    /// A directory could not be read at startup.
     some_missing: bool,
-    /// Partitions of the next image may have logs in such a directory.
+    /// Partitions of the next image may have logs in an unreadable directory.
     may_lack_logs: bool,
     /// The directories with records that were set aside, until the first image is applied.
     set_aside: Vec<KafkaUuid>,
-    /// The replicas whose logs may be among those records.
+    /// The replicas whose logs may be among the records that were set aside.
     missing_logs: BTreeSet<TopicIdPartition>,
     /// What each topic was last configured with.
     configured: BTreeMap<TopicId, Configured>,
@@ -95,9 +97,9 @@ pub struct Reconciler {
 }
 
 impl Reconciler {
-    /// Finds the stored logs. `incarnation` is that of this broker; a node that is no broker has none, and applies
-    /// every image. A directory that cannot be read goes offline; if none is left, that is an error. Blocking; reads
-    /// small rows only.
+    /// Finds the stored logs. `incarnation` is this broker's; a node that is not a broker has none, and applies every
+    /// image. A directory that cannot be read goes offline; if none is left, that is an error. Blocking; reads only
+    /// small rows.
     pub fn new(
         env: &Env,
         partitions: &Partitions,
@@ -215,8 +217,9 @@ impl Reconciler {
         *self.partitions.replication().health.missing_logs.lock() = Some(self.missing_logs.clone());
     }
 
-    /// The topics that have changed since the last image, or have other settings or orders. All of them, if the
-    /// defaults have changed, or the cluster has begun or ceased to wait for the manifest of its tier.
+    /// The topics that have changed since the last image, including changes to their settings or jobs. Returns all
+    /// topics if the defaults have changed, or if the cluster has started or stopped waiting for the manifest of its
+    /// tier.
     fn changes(&mut self, image: &ClusterImage, defaults: &Arc<Config>) -> TopicChanges {
         let mut changes = image.topics.changes_since(&self.topics);
         let awaited_manifest = std::mem::replace(&mut self.awaits_manifest, TierStanding::of(image).awaits_manifest());
@@ -259,7 +262,7 @@ impl Reconciler {
         }
         let mut settings = defaults.topic(&made_of.0);
         if is_mirror {
-            // Its log start follows that of its source.
+            // A mirror's log start offset follows that of its source.
             settings.cleanup_policy.delete = false;
             settings.ottla_ack_from_memory = false;
         }
@@ -269,8 +272,8 @@ impl Reconciler {
             settings.cleanup_policy.compact = false;
         }
         settings.remote_storage_enable &= defaults.has_tier() && !internal_topics::is_internal(&topic.name);
-        // A default of this broker may ask for compaction, which would drop tombstones of values that are in the tier.
-        // Or records that wait for their delivery.
+        // A broker default may enable compaction, which would drop tombstones of values that are in the tier, or
+        // records that are waiting for delivery.
         settings.cleanup_policy.compact &= !settings.remote_storage_enable && delay_target(&made_of.0).is_none();
         let settings = Arc::new(settings);
         self.configured.insert(topic.id, (made_of, settings.clone()));
@@ -400,7 +403,7 @@ impl Reconciler {
         registration.leader.is_some_and(|leader| leader != self.partitions.node())
     }
 
-    /// True if an unclean election has given up the directory of this replica, and named one that is online.
+    /// True if an unclean election has abandoned this replica's directory, and assigned one that is online.
     fn begins_anew(&self, held: &Partition, registration: &PartitionRegistration) -> bool {
         let node = self.partitions.node();
         let log_dirs = self.partitions.log_dirs();
@@ -437,8 +440,8 @@ impl Reconciler {
         }
     }
 
-    /// Stops hosting partitions whose topic is missing in the metadata but was not deleted. Their logs stay, and are
-    /// served again when the topic is back.
+    /// Stops hosting partitions whose topic is missing from the metadata but was not deleted. Their logs are kept, and
+    /// are served again when the topic reappears.
     fn set_aside(&mut self, missing: Vec<Arc<Partition>>) {
         for partition in missing {
             self.partitions.remove(partition.id());
@@ -485,7 +488,7 @@ fn no_directory_left(log_dirs: &LogDirs) -> Option<String> {
     Some(failures.join("; "))
 }
 
-/// `None` for a partition that was added after the stop.
+/// The mirror state of a partition; `None` for a partition that was added after the cutover.
 fn standing<'a>(note: &MirroredTopic, index: usize, given: &'a [Range<ProducerId>]) -> Option<MirrorStanding<'a>> {
     match note.is_closed() {
         true => Some(MirrorStanding::Copying { is_stopping: note.is_stopping() }),

@@ -1,4 +1,4 @@
-//! The broker's last registration as the data directories store it. At startup it tells whether acknowledged records
+//! The broker's last registration, as stored in the data directories. At startup, it shows whether acknowledged records
 //! may be missing.
 //!
 //! Invariant: a registration is trusted only if every data directory stores the same one.
@@ -39,7 +39,7 @@ impl LogDirs {
         registrations.all(|registration| registration == Some(first)).then_some(first)
     }
 
-    /// Names the lock of the first data directory: see [`DataDir::lock_id`].
+    /// Identifies the lock of the first data directory: see [`DataDir::lock_id`].
     pub fn lock_id(&self) -> Option<u64> {
         self.open.first()?.lock_id()
     }
@@ -55,7 +55,7 @@ impl LogDirs {
         self.open.iter().map(registration).collect()
     }
 
-    /// The ids of data directories that were lost before the start; `None` if one of them is not known.
+    /// The ids of data directories that were lost before startup; `None` if any of the ids is unknown.
     pub fn lost_ids(&self) -> Option<Vec<KafkaUuid>> {
         let id = |lost: &LostDir| Some(lost.lock.as_ref()?.identity.as_ref()?.directory_id);
         self.lost.iter().map(id).collect()
@@ -104,7 +104,7 @@ impl LogDirs {
     }
 }
 
-/// Logs a failed write, without which the next start does not trust this run. The engine has logged the reason.
+/// Logs a failed write. Without that write, the next startup does not trust this run. The engine has logged the reason.
 fn report(directory: &DataDir, outcome: Result<(), StorageFailure>) {
     if let Err(failure) = outcome {
         tracing::warn!(

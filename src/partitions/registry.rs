@@ -22,7 +22,7 @@ struct Registry {
     replication: Arc<ReplicationContext>,
     log_dirs: Arc<LogDirs>,
     hosted: RwLock<BTreeMap<TopicIdPartition, Arc<Partition>>>,
-    /// Offset of the metadata record up to which images took effect here.
+    /// The metadata log offset up to which images have been applied here.
     reconciled: watch::Sender<Offset>,
 }
 
@@ -31,7 +31,7 @@ struct Registry {
 pub struct Partitions(Arc<Registry>);
 
 impl Partitions {
-    /// Hosts nothing yet; the reconciler fills it.
+    /// Creates an empty registry, which the reconciler fills.
     pub fn new(replication: Arc<ReplicationContext>, open: Vec<Arc<DataDir>>, lost: Vec<LostDir>) -> Partitions {
         let log_dirs = Arc::new(LogDirs::new(open, lost));
         let hosted = RwLock::default();
@@ -43,7 +43,7 @@ impl Partitions {
         self.0.replication.node
     }
 
-    /// What the partitions share.
+    /// The state that all partitions share.
     pub fn replication(&self) -> &Arc<ReplicationContext> {
         &self.0.replication
     }
@@ -53,7 +53,7 @@ impl Partitions {
         &self.0.log_dirs
     }
 
-    /// This node's keys, and through them its root keys; `None` without `ottla.encryption.root.key`.
+    /// This node's key ring, which gives access to its root keys; `None` without `ottla.encryption.root.key`.
     pub fn key_ring(&self) -> Option<&ottla_encryption::KeyRing> {
         self.0.log_dirs.open.first()?.log_keys().ring()
     }
@@ -80,7 +80,7 @@ impl Partitions {
         }
     }
 
-    /// Every hosted partition, in the order of ids.
+    /// Every hosted partition, sorted by id.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.0.hosted.read().values().cloned().collect()
     }
@@ -98,7 +98,7 @@ impl Partitions {
         self.replication().traffic.read(is_wanted, |id| Some(self.hosted(id).ok()?.meters.counts()))
     }
 
-    /// The traffic of all partitions since the last call, which ends a period.
+    /// Ends the current period, and returns the traffic of all partitions since the previous call.
     pub fn end_traffic_period(&self, now: Instant) -> TrafficCounts {
         let ended = |id| Some(self.hosted(id).ok()?.meters.end_period());
         self.replication().traffic.end_period(self.replication().ms_at(now), ended)
@@ -112,12 +112,12 @@ impl Partitions {
         self.0.hosted.write().remove(&id);
     }
 
-    /// Offset of the metadata record below which every image took effect here.
+    /// The metadata log offset below which every image has been applied here.
     pub fn reconciled(&self) -> Offset {
         *self.0.reconciled.borrow()
     }
 
-    /// Waits until every metadata record below `offset` took effect here.
+    /// Waits until every metadata record below `offset` has been applied here.
     pub async fn reconciled_to(&self, offset: Offset) {
         let mut reconciled = self.0.reconciled.subscribe();
         // The sender lives in `self`: waiting cannot fail.

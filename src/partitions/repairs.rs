@@ -1,11 +1,12 @@
 //! The task that repairs the damaged replicas of one data directory.
 //!
-//! A round inspects the suspects, takes the damaged replicas out of their ISRs, and tries for each damaged range, in
-//! this order: the batches of another replica; the tier; emptying the log and fetching it again. A replica for which
-//! nothing works rejoins its ISR, so that producers are not blocked, and is tried again every few seconds.
+//! A round inspects the suspect ranges and removes the damaged replicas from their ISRs. For each damaged range it then
+//! tries, in this order: copying the batches from another replica; using the tier; emptying the log and fetching it
+//! again. If nothing works, the replica rejoins its ISR, so that producers are not blocked, and the repair is retried
+//! every few seconds.
 //!
-//! Invariants: a log is emptied only after the controller has taken the replica out of ISR and ELR, and after an
-//! in-sync replica has read all of its own log. Records are given up only by a [`SkipRequest`].
+//! Invariants: a log is emptied only after the controller has removed the replica from the ISR and the ELR, and after
+//! an in-sync replica has read all of its own log. Records are skipped only through a [`SkipRequest`].
 
 mod copies;
 mod job;
@@ -45,7 +46,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a failed attempt.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// A repair does not wait longer for the controller to move the leadership.
+/// The longest that a repair waits for the controller to move the leadership.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long one round reads the log of another replica, while other repairs wait.
 const SCAN_TIME: Duration = Duration::from_secs(2);
@@ -62,7 +63,7 @@ pub(crate) struct Repairs {
 }
 
 impl Repairs {
-    /// Repairs for ever.
+    /// Runs repairs forever.
     pub(crate) async fn run(self) {
         let mut work_added = self.health().work_added.subscribe();
         loop {
@@ -84,7 +85,7 @@ impl Repairs {
         &self.partitions.replication().health
     }
 
-    /// Makes suspects of the batches that the engine has found damaged.
+    /// Marks the batches that the engine has found damaged as suspect.
     fn take_located_damage(&self) {
         let ranges = DirCare(&self.directory).take_damaged_ranges();
         if ranges.is_empty() {
@@ -137,7 +138,8 @@ impl Repairs {
         stream::iter(repairs).buffer_unordered(REPLICAS_AT_ONCE).count().await;
     }
 
-    /// For each replica whether it is out of its ISR; nothing if the controller does not say.
+    /// Asks the controller to remove the replicas from their ISRs. Returns for each whether it is out; empty if the
+    /// request fails or times out.
     async fn resign(&self, ids: Vec<TopicIdPartition>) -> Vec<bool> {
         let response = self.env.timeout(RESIGN_TIMEOUT, resign(&self.metadata, ids, Resignation::FromIsr)).await;
         response.and_then(Result::ok).map(|(left, _)| left).unwrap_or_default()
@@ -154,7 +156,8 @@ impl Repairs {
         others
     }
 
-    /// Reads the suspects of a replica, and what was unreadable before. `None` if there is nothing to repair now.
+    /// Reads a replica's suspect ranges, and the ranges that were unreadable before. `None` if there is nothing to
+    /// repair now.
     async fn inspect(&self, partition: &Arc<Partition>) -> Option<RepairJob> {
         let id = partition.id();
         let Some(repair) = partition.begin_repair() else {
@@ -196,7 +199,7 @@ impl Repairs {
         let partition = job.repair.partition.clone();
         let skip = self.health().replicas.lock().get_mut(&partition.id()).and_then(|damage| damage.skip.take());
         let mut failure = self.repair(&mut job, others).await.err();
-        // A former leader often truncates its log at this time. The next round begins again.
+        // A former leader often truncates its log at this point. The next round starts over.
         if failure.is_some() && skip.is_none() && (job.is_unfinished || job.repair.is_interrupted()) {
             self.health().replicas.lock().entry(partition.id()).or_default().is_continued = true;
             return;
@@ -247,7 +250,7 @@ impl Repairs {
                     self.health().counters.repaired_ranges.fetch_add(1, Ordering::Relaxed);
                     continue;
                 }
-                // Of a broker's reasons, one that leaves hope is kept.
+                // If a broker failed for several reasons, keep one that is not final.
                 Ok(Err(mut found)) => {
                     found.retain(|(broker, _)| lacking.get(broker).is_none_or(|held| held.is_final()));
                     lacking.extend(found);
@@ -294,7 +297,8 @@ impl Repairs {
     /// Empties the log, so that it is fetched again.
     async fn rebuild(&self, repair: &LogRepair) -> bool {
         let partition = &repair.partition;
-        // A leader that cannot hand over must not withdraw: that would unload its coordinator with every attempt.
+        // A leader that cannot hand over leadership must not withdraw: that would unload its coordinator on every
+        // attempt.
         if partition.leader_epoch().is_some() && self.resign(vec![partition.id()]).await != [true] {
             return false;
         }
@@ -340,7 +344,7 @@ impl Repairs {
         }
     }
 
-    /// Deletes the records that were set aside once their replicas are in sync again, or need the space.
+    /// Deletes the records that were set aside, once their replicas are in sync again or the space is needed.
     async fn settle_set_aside(&self) {
         let health = self.health();
         let node = self.partitions.node();
@@ -368,8 +372,8 @@ impl Repairs {
     }
 }
 
-/// Replaces one extent from the first of `brokers` that can, or leaves it to the tier. The inner error says what each
-/// broker lacks; the outer one is a failure of this replica.
+/// Replaces one extent with a copy from the first of `brokers` that can provide one, or else relies on the tier. The
+/// inner error says why each broker provided no copy; the outer error is a failure of this replica.
 async fn replace(
     repair: &LogRepair,
     (extent, live): (&DamagedExtent, &Range<Offset>),

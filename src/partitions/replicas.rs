@@ -1,9 +1,9 @@
-//! What a leader knows of its replicas: the offset of each follower, the ISR, and the high watermark that follows
-//! (Kafka's `Partition` and `Replica`, KIP-497, KIP-903, KIP-966). Pure: time and the state of brokers are arguments.
+//! A leader's view of its replicas: the offset of each follower, the ISR, and the resulting high watermark (Kafka's
+//! `Partition` and `Replica`, KIP-497, KIP-903, KIP-966). Pure: time and the state of brokers are arguments.
 //!
 //! Invariants: the high watermark is at most the offset of every member of the *maximal* ISR, which contains every ISR
-//! that the controller may have by now. It does not move while the ISR that the controller confirmed is below its
-//! minimum. At most one change of the ISR is under way. A follower joins only after a fetch in this leader epoch that
+//! that the controller may have by now. It does not advance while the ISR that the controller confirmed is below its
+//! minimum size. At most one ISR change is in flight. A follower joins only after a fetch in this leader epoch that
 //! reached both the high watermark and the start of the epoch.
 
 use std::collections::BTreeMap;
@@ -42,11 +42,11 @@ pub struct IsrRules<'a> {
     pub min_isr: usize,
 }
 
-/// A follower's fetch, as far as it tells what the follower has.
+/// The part of a follower's fetch that reports what the follower has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerFetch {
     pub id: BrokerId,
-    /// The epoch of the follower's registration; -1 if the request is too old to say.
+    /// The epoch of the follower's registration; -1 if the request version is too old to include it.
     pub broker_epoch: i64,
     /// Everything below is on the follower's stable storage.
     pub offset: Offset,
@@ -55,13 +55,13 @@ pub struct FollowerFetch {
     pub log_start: Offset,
 }
 
-/// What the leader has learnt of a follower in this epoch.
+/// What the leader knows about a follower in this epoch.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct FollowerState {
     /// `None` until its first fetch.
     offset: Option<Offset>,
     log_start: Offset,
-    /// The leader's log start at its last fetch, which it may be about to follow.
+    /// The leader's log start offset at the follower's last fetch, which the follower may be about to adopt.
     told_start: Offset,
     broker_epoch: Option<i64>,
     /// The data directory that the controller knows for its replica.
@@ -71,9 +71,9 @@ struct FollowerState {
     /// The partition epoch in which the controller last rejected it as ineligible.
     rejected_in: Option<i32>,
     fetched_ms: u64,
-    /// The leader's log end at that fetch.
+    /// The leader's log end offset at the time of the last fetch.
     end_then: Option<Offset>,
-    /// When it last had everything that the leader had; `None`: never.
+    /// When the follower last had everything that the leader had; `None` if it never did.
     caught_up_ms: Option<u64>,
 }
 
@@ -84,7 +84,7 @@ impl FollowerState {
     }
 
     fn note(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) {
-        // The report of a later sync may have been noted first.
+        // The report of a later sync may have been recorded first.
         let known = self.offset.filter(|_| fetch.log_end > fetch.offset);
         let known = known.max(sabotage::on(sabotage::FetchAheadAcknowledges).then_some(fetch.log_end));
         let offset = known.map_or(fetch.offset, |known| known.max(fetch.offset));
@@ -112,7 +112,7 @@ impl FollowerState {
 /// A change of the ISR that a leader proposes to the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IsrProposal {
-    /// Counts the proposals of this leader epoch.
+    /// The sequence number of the proposal within this leader epoch.
     pub number: u64,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
@@ -120,18 +120,18 @@ pub struct IsrProposal {
     pub isr: Vec<(BrokerId, i64)>,
 }
 
-/// What the controller's answer means for a proposal.
+/// What the controller's response means for a proposal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProposalOutcome {
-    /// The ISR is what the controller says.
+    /// The ISR in the controller's response was adopted.
     Adopted,
     /// Nothing changed; a new proposal may be made.
     Dropped,
-    /// It may have been applied: the next image tells.
+    /// The proposal may have been applied; the next image will show.
     Unknown,
     /// The same proposal must be sent again.
     Retry,
-    /// The answer is to an earlier proposal.
+    /// The response belongs to an earlier proposal.
     Outdated,
 }
 
@@ -141,7 +141,7 @@ pub struct Replicas {
     /// The leader.
     me: BrokerId,
     epoch: LeaderEpoch,
-    /// The end of the leader's log when it took the epoch.
+    /// The leader's log end offset when its epoch began.
     epoch_start: Offset,
     partition_epoch: i32,
     /// The ISR as the controller last confirmed it, the leader included.
@@ -157,7 +157,7 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// `me` has just taken leadership, with a log that ends at `log_end`.
+    /// Creates the state for `me`, which has just become leader with a log that ends at `log_end`.
     pub fn new(me: BrokerId, registration: &PartitionRegistration, log_end: Offset, now_ms: u64) -> Replicas {
         let mut replicas = Replicas {
             me,
@@ -173,7 +173,8 @@ impl Replicas {
         };
         replicas.update_followers(registration);
         for (id, follower) in &mut replicas.followers {
-            // A member of the ISR has the lag time to fetch. Any other must not hold the high watermark back.
+            // An ISR member is granted the lag time for its first fetch. Other followers must not hold the high
+            // watermark back.
             follower.caught_up_ms = replicas.isr.contains(id).then_some(now_ms);
         }
         replicas
@@ -187,11 +188,11 @@ impl Replicas {
         }
     }
 
-    /// Applies a registration of the same leader epoch. One that is older than the controller's last answer is ignored;
-    /// a newer one ends the proposal that is under way.
+    /// Applies a registration of the same leader epoch. One that is older than the controller's last response is
+    /// ignored; a newer one ends the in-flight proposal.
     pub fn apply_registration(&mut self, registration: &PartitionRegistration) {
         if registration.partition_epoch == self.partition_epoch {
-            // The controller's answer came first, and does not tell that it has ended a reassignment.
+            // The controller's response arrived first, but does not report whether it completed a reassignment.
             self.adds_one = registration.adding.len() == 1;
         }
         if registration.partition_epoch <= self.partition_epoch {
@@ -204,7 +205,7 @@ impl Replicas {
         self.update_followers(registration);
     }
 
-    /// Forgets what the followers have, because the leader of a mirror has truncated its own log to `log_end`.
+    /// Resets the followers' offsets, because the leader of a mirror has truncated its own log to `log_end`.
     pub fn start_over(&mut self, log_end: Offset, now_ms: u64) {
         self.epoch_start = log_end;
         for (id, follower) in &mut self.followers {
@@ -218,7 +219,7 @@ impl Replicas {
         self.me
     }
 
-    /// The end of the leader's log when it took the epoch.
+    /// The leader's log end offset when its epoch began.
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
@@ -253,7 +254,7 @@ impl Replicas {
         rules.min_isr.min(self.followers.len() + usize::from(!self.adds_one)).max(1)
     }
 
-    /// True if the ISR has `min.insync.replicas` members, so that acks=all can be promised.
+    /// True if the ISR has `min.insync.replicas` members, so that acks=all can be satisfied.
     pub fn isr_meets_minimum(&self, rules: &IsrRules<'_>) -> bool {
         self.isr.len() >= self.min_isr(rules)
     }
@@ -263,7 +264,7 @@ impl Replicas {
         self.maximal_isr_len() >= self.min_isr(rules)
     }
 
-    /// Refuses a fetch from a broker that is not a replica, or with a stale broker epoch. `knows_epoch` is true if the
+    /// Rejects a fetch from a broker that is not a replica, or with a stale broker epoch. `knows_epoch` is true if the
     /// request has this leader's epoch.
     pub fn check_fetch(&self, fetch: &FollowerFetch, knows_epoch: bool) -> Result<(), ErrorCode> {
         let Some(follower) = self.followers.get(&fetch.id) else {
@@ -274,22 +275,22 @@ impl Replicas {
         if earlier { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
     }
 
-    /// Notes a fetch that was valid and did not diverge. `log_end` is the leader's. True if the follower's offset has
-    /// moved back.
+    /// Records a fetch that was valid and did not diverge. `log_end` is the leader's. Returns true if the follower's
+    /// offset has moved back.
     pub fn note_fetch(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) -> bool {
         let is_outside = !self.in_maximal_isr(fetch.id);
         let Some(follower) = self.followers.get_mut(&fetch.id) else { return false };
         let before = follower.offset;
         follower.note(fetch, log_end, now_ms);
         if is_outside && follower.offset < before {
-            // It may have emptied its log. The high watermark must not wait for it as for one that is about to join.
+            // It may have emptied its log. The high watermark must not wait for it as if it were about to join the ISR.
             follower.caught_up_ms = None;
         }
         follower.offset < before
     }
 
-    /// Notes a follower's report of a sync, which was valid and did not diverge. It counts only after a fetch of the
-    /// same registration in this epoch.
+    /// Records a follower's sync report that was valid and did not diverge. It takes effect only after a fetch from the
+    /// same broker registration in this epoch.
     pub fn note_sync(&mut self, report: &FollowerFetch, log_end: Offset, now_ms: u64) {
         if let Some(follower) = self.followers.get_mut(&report.id)
             && follower.broker_epoch == Some(report.broker_epoch)
@@ -311,7 +312,7 @@ impl Replicas {
         self.isr.contains(&id) && self.followers.get(&id).is_some_and(|follower| follower.offset == Some(log_end))
     }
 
-    /// The new high watermark, at least `current`. Of the leader's own log, what is below `durable_end` counts.
+    /// The new high watermark, at least `current`. Of the leader's own log, only what is below `durable_end` counts.
     pub fn high_watermark(
         &self,
         current: Offset,
@@ -328,7 +329,7 @@ impl Replicas {
         let mut lowest = durable_end;
         for (&id, follower) in &self.followers {
             let counts = self.in_maximal_isr(id)
-                // A follower that is about to join: the high watermark waits for it, so that it can.
+                // The high watermark also waits for a follower that is about to join, so that it can catch up and join.
                 || (follower.offset.is_some()
                     && !follower.is_excluded
                     && follower.is_caught_up(log_end, rules)
@@ -346,7 +347,7 @@ impl Replicas {
         known.is_none_or(|known| known == registered)
     }
 
-    /// Proposes that `id` joins, if it may. True if there is a new proposal.
+    /// Proposes adding `id` to the ISR, if it is eligible. Returns true if there is a new proposal.
     pub fn propose_joining(&mut self, id: BrokerId, high_watermark: Offset, rules: &IsrRules<'_>) -> bool {
         self.followers.entry(id).and_modify(|follower| follower.is_excluded = false);
         let offset = self.followers.get(&id).and_then(|follower| follower.offset);
@@ -355,7 +356,8 @@ impl Replicas {
         if self.proposed.is_some() || self.isr.contains(&id) || !reached || !self.may_join(id, rules) {
             return false;
         }
-        // It has everything committed, and now has the lag time to fetch the rest. Else it would leave again at once.
+        // It has all committed records, and is now granted the lag time to fetch the rest. Otherwise it would leave
+        // again immediately.
         if let Some(follower) = self.followers.get_mut(&id) {
             follower.caught_up_ms = Some(rules.now_ms);
         }
@@ -371,8 +373,8 @@ impl Replicas {
         self.followers.get(&id).filter(|_| others >= self.min_isr(rules)).map(|follower| follower.directory)
     }
 
-    /// Keeps the high watermark from waiting for follower `id`, which cannot append records. True if there is a new
-    /// proposal, because it is in the ISR and lacks some.
+    /// Keeps the high watermark from waiting for follower `id`, which cannot append records. Returns true if this makes
+    /// a new proposal, because the follower is in the ISR and is missing records.
     pub(crate) fn propose_leaving_full(&mut self, id: BrokerId, log_end: Offset, rules: &IsrRules<'_>) -> bool {
         let Some(follower) = self.followers.get_mut(&id) else { return false };
         if !self.isr.contains(&id) {
@@ -387,7 +389,7 @@ impl Replicas {
         leaves
     }
 
-    /// Proposes an ISR without the followers that were not caught up for too long. Returns them, if there is a new
+    /// Proposes an ISR without the followers that have lagged for too long. Returns those followers if there is a new
     /// proposal.
     pub fn propose_leaving(&mut self, log_end: Offset, rules: &IsrRules<'_>) -> Vec<BrokerId> {
         if self.proposed.is_some() {
@@ -402,8 +404,8 @@ impl Replicas {
         leaving
     }
 
-    /// If this leader was elected uncleanly, proposes the ISR as it is: any proposal tells the controller that the
-    /// leader has recovered (KIP-704). True if there is a new one.
+    /// If this leader was elected uncleanly, proposes the unchanged ISR: any proposal informs the controller that the
+    /// leader has recovered (KIP-704). Returns true if there is a new proposal.
     pub fn propose_recovered(&mut self, rules: &IsrRules<'_>) -> bool {
         let proposes = self.recovering && self.proposed.is_none();
         if proposes {
@@ -426,12 +428,12 @@ impl Replicas {
         });
     }
 
-    /// The proposal that is under way.
+    /// The in-flight proposal.
     pub fn proposal(&self) -> Option<&IsrProposal> {
         self.proposed.as_ref()
     }
 
-    /// Applies the controller's answer to a proposal.
+    /// Applies the controller's response to a proposal.
     pub fn answered(&mut self, proposal: &IsrProposal, response: &Altered) -> ProposalOutcome {
         if self.proposed.as_ref() != Some(proposal) {
             return ProposalOutcome::Outdated;
@@ -454,7 +456,7 @@ impl Replicas {
                 self.proposed = None;
                 ProposalOutcome::Dropped
             }
-            // The controller may have applied it, or knows more than this leader. The next image tells.
+            // The controller may have applied it, or has newer state than this leader. The next image will show.
             Err(
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::UnknownTopicId
@@ -486,7 +488,7 @@ impl Replicas {
             .fold(log_start, Offset::min)
     }
 
-    /// Notes the log start that the answer to a follower's fetch has at most.
+    /// Records an upper bound for the log start offset in the response to a follower's fetch.
     pub fn note_told_start(&mut self, id: BrokerId, log_start: Offset) {
         self.followers.iter_mut().filter(|(known, _)| **known == id).for_each(|(_, it)| it.told_start = log_start);
     }
@@ -498,8 +500,9 @@ impl Replicas {
         self.followers.iter().try_fold(0, |latest, (_, follower)| Some(start(follower)?.max(latest)))
     }
 
-    /// The follower in `candidates` that serves a consumer at `offset` best: the one with the highest offset, of equals
-    /// the one that was caught up last (Kafka's `ReplicaView.comparator`). All can read what is in the tier.
+    /// The follower in `candidates` that can best serve a consumer at `offset`: the one with the highest offset, and on
+    /// a tie the one that was caught up most recently (Kafka's `ReplicaView.comparator`). Every follower can read what
+    /// is in the tier.
     pub fn best_follower(&self, candidates: &[BrokerId], offset: Offset, is_in_tier: bool) -> Option<BrokerId> {
         let serves = |follower: &FollowerState| {
             follower.offset.is_some_and(|end| end >= offset) && (is_in_tier || follower.log_start <= offset)

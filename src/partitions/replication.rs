@@ -1,5 +1,5 @@
-//! What all partitions of this broker share: the state of the other brokers, quotas, figures, and queues of partitions
-//! for the tasks that talk to the controller or to the disks.
+//! The state that all partitions of this broker share: the state of the other brokers, quotas, counters, and the
+//! partition queues of the tasks that talk to the controller or to the disks.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -22,7 +22,7 @@ use ottla_config::Config;
 use ottla_metadata::Metadata;
 use ottla_tier_format::Tier;
 
-/// Counters of replication since the start; each as the metric of its name.
+/// Replication counters since startup. Each field corresponds to the metric of the same name.
 #[derive(Default)]
 pub struct ReplicationFigures {
     pub isr_shrinks: AtomicU64,
@@ -35,7 +35,7 @@ pub struct ReplicationFigures {
     pub bytes_out: AtomicU64,
 }
 
-/// Limits on throttle between replicas (Kafka's `QuotaManagers`).
+/// The quotas that throttle copying between replicas (Kafka's `QuotaManagers`).
 #[derive(Default)]
 pub struct ReplicationQuotas {
     /// `leader.replication.throttled.rate`: what followers fetch from this broker.
@@ -46,22 +46,22 @@ pub struct ReplicationQuotas {
     pub alter_log_dirs: ReplicationQuota,
 }
 
-/// Partitions that wait for a task.
+/// Queues of partitions that are waiting for a background task.
 #[derive(Default)]
 pub struct PartitionQueues {
-    /// With an ISR change to propose to the controller.
+    /// Partitions with an ISR change to propose to the controller.
     pub isr_changes: PartitionQueue,
-    /// In another directory than the controller believes.
+    /// Partitions that are in a different directory than the controller believes.
     pub misplaced: PartitionQueue,
-    /// To move to another directory.
+    /// Partitions to move to another directory.
     pub moving: PartitionQueue,
-    /// With records to erase or to encrypt.
+    /// Partitions with records to erase or to encrypt.
     pub rewriting: PartitionQueue,
 }
 
-/// What all partitions of this broker share.
+/// The state that all partitions of this broker share.
 pub struct ReplicationContext {
-    /// The origin of the times that leaders keep of their replicas.
+    /// The origin of the timestamps that leaders keep for their replicas.
     pub began: Instant,
     /// The id of this broker.
     pub node: BrokerId,
@@ -97,7 +97,7 @@ impl ReplicationContext {
         })
     }
 
-    /// Gives the partitions their tier, before any is hosted.
+    /// Sets the tier for the partitions. Must be called before any partition is hosted.
     pub fn use_tier(&self, tier: Tier, metadata: Metadata, config: Arc<ArcSwap<Config>>) {
         self.tier.get_or_init(|| TierAccess { tier, metadata, config, fetch_quota: ReplicationQuota::default() });
     }
@@ -111,7 +111,7 @@ impl ReplicationContext {
         self.tier.get()
     }
 
-    /// `time` as leaders keep it of their replicas.
+    /// Converts `time` to the millisecond timestamps that leaders keep for their replicas.
     pub fn ms_at(&self, time: Instant) -> u64 {
         time.duration_since(self.began).as_millis() as u64
     }

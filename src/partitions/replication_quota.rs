@@ -1,8 +1,8 @@
-//! How fast replicas may be copied while they are moved (`leader.replication.throttled.rate` and similar settings,
-//! KIP-73; Kafka's `ReplicationQuotaManager`). Pure but for its mutex: time is an argument.
+//! Limits how fast replicas may be copied while they are being moved (`leader.replication.throttled.rate` and similar
+//! settings, KIP-73; Kafka's `ReplicationQuotaManager`). Pure except for its mutex: time is an argument.
 //!
-//! Invariants: only the replicas that a topic's settings name are counted and throttled, and of these only those that
-//! are behind: one that is in sync must stay so. The rate is that of the last [`WINDOWS`] seconds.
+//! Invariants: only the replicas that a topic's settings list are counted and throttled, and of these only those that
+//! are behind: a replica that is in sync must stay in sync. The rate is measured over the last [`WINDOWS`] seconds.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,14 +11,15 @@ use parking_lot::Mutex;
 
 use ottla_base::ids::{BrokerId, PartitionIndex};
 
-/// Seconds over which bytes are counted (`replication.quota.window.num` and `.size.seconds` as they are by default).
+/// The number of seconds over which bytes are counted (the defaults of `replication.quota.window.num` and
+/// `.size.seconds`).
 const WINDOWS: usize = 11;
 const WINDOW_MS: u64 = 1000;
 
-/// The quota of one direction of throttle.
+/// The replication quota for one direction.
 pub struct ReplicationQuota {
     bytes_per_second: AtomicU64,
-    /// Number of the second, and bytes in it; oldest first.
+    /// Pairs of a second and the bytes counted in it, oldest first.
     windows: Mutex<VecDeque<(u64, u64)>>,
 }
 
@@ -29,7 +30,7 @@ impl Default for ReplicationQuota {
 }
 
 impl ReplicationQuota {
-    /// Sets the rate; Kafka's largest number stands for no limit.
+    /// Sets the rate. As in Kafka, the maximum value means no limit.
     pub fn set_rate(&self, bytes_per_second: i64) {
         let limit = if bytes_per_second == i64::MAX { u64::MAX } else { bytes_per_second.max(0) as u64 };
         self.bytes_per_second.store(limit, Ordering::Relaxed);
@@ -64,7 +65,8 @@ impl ReplicationQuota {
     }
 }
 
-/// True if `replicas`, a topic's list of throttled replicas, has that of `broker`: as `*` or as `partition:broker`.
+/// True if `replicas`, a topic's list of throttled replicas, includes the replica on `broker`, either as `*` or as
+/// `partition:broker`.
 pub fn is_throttled(replicas: &[String], partition: PartitionIndex, broker: BrokerId) -> bool {
     let is_this = |entry: &String| {
         let (one, other) = entry.split_once(':').unwrap_or((entry, ""));

@@ -20,7 +20,7 @@ const FIRST_SWEEP: Duration = Duration::from_secs(30);
 /// Expired producers are deleted in steps, because their rows share the write queue with the batches of all partitions.
 const PRODUCERS_AT_ONCE: usize = 1000;
 const PRODUCERS_PAUSE: Duration = Duration::from_millis(10);
-/// Partitions whose deletions may share a sync. Producers wait behind no more than these.
+/// The number of partitions whose deletions may share a sync. Producers wait behind no more than this many.
 const PARTITIONS_AT_ONCE: usize = 64;
 
 /// The periodic retention task.
@@ -32,7 +32,7 @@ pub struct RetentionSweep {
 }
 
 impl RetentionSweep {
-    /// Sweeps every `log.retention.check.interval.ms`, for ever.
+    /// Applies retention every `log.retention.check.interval.ms`, forever.
     pub async fn run(self) {
         join_all(self.partitions.log_dirs().open.iter().map(|directory| self.sweep_for_ever(directory))).await;
     }
@@ -52,7 +52,7 @@ impl RetentionSweep {
         }
     }
 
-    /// Removes idle producers from every partition, every `producer.id.expiration.check.interval.ms`, for ever.
+    /// Removes idle producers from every partition, every `producer.id.expiration.check.interval.ms`, forever.
     pub async fn forget_producers(self) {
         loop {
             let interval_ms = self.config.load().broker().producer_id_expiration_check_interval_ms.max(1) as u64;

@@ -1,9 +1,9 @@
 //! The watchdog of one data directory. While the directory hangs or fails reads, its replicas leave their ISRs. While
-//! it is full, its leaders do ([`super::full_directories`]).
+//! it is full, its leader replicas do ([`super::full_directories`]).
 //!
 //! Invariants: the task itself never waits for the disk or for the controller. After a fault, replicas that have left
-//! stay out for a probation that doubles with each fault, so that a bad disk does not flap. A replica that its
-//! partition needs for `min.insync.replicas` returns at once.
+//! stay out for a probation period that doubles with each fault, so that a bad disk does not flap. A replica that its
+//! partition needs for `min.insync.replicas` returns immediately.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +31,7 @@ const TICK_MIN: Duration = Duration::from_millis(50);
 const PROBATION_MAX: Duration = Duration::from_secs(120);
 /// How long a directory is full before its replicas leave their ISRs. Retention often frees space sooner.
 const FULL_DELAY: Duration = Duration::from_secs(3);
-/// After this time without a fault, the next probation is the shortest again.
+/// After this time without a fault, the probation period is reset to its minimum.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(600);
 
 /// The watchdog task.
@@ -47,7 +47,7 @@ pub(crate) struct StallWatch {
 #[derive(Clone, Copy, Default)]
 struct DiskReading {
     ages: PerIo<Duration>,
-    /// The age of the pending metadata write, if another voter could do without this node.
+    /// The age of the pending metadata write, if the quorum has other voters.
     metadata_age: Duration,
     /// The files on which a read has returned an I/O error since startup.
     unreadable_files: u64,
@@ -56,7 +56,7 @@ struct DiskReading {
 
 impl DiskReading {
     fn is_metadata_overdue(&self, timeout: Duration) -> bool {
-        // The quorum first hands its leadership over, which makes writes of its own.
+        // The quorum first hands over its leadership, which causes writes of its own.
         self.metadata_age >= timeout * 5 / 2
     }
 }
@@ -65,11 +65,11 @@ impl DiskReading {
 #[derive(Default)]
 struct StallJudge {
     fault: Option<DirectoryFault>,
-    /// The last reading was overdue. One alone may only mean that the whole process was paused.
+    /// The last reading was overdue. A single overdue reading may only mean that the whole process was paused.
     is_overdue: bool,
     unreadable_files: u64,
     failing_until: Option<Instant>,
-    /// The faults that are not forgiven yet, and when the last one was seen.
+    /// The number of faults since the last reset, and when the last one was seen.
     strikes: u32,
     last_seen: Option<Instant>,
 }
@@ -121,7 +121,7 @@ impl StallWatch {
             let before = judge.fault;
             let is_due = !timeout.is_zero() && now >= last_write.1 + timeout / 2;
             if matches!(before, Some(DirectoryFault::ReadsFail | DirectoryFault::Probation)) {
-                // No client reads now, so only this shows whether the errors have ended.
+                // No client is reading now, so only the probe shows whether the errors have ended.
                 probe = probe.filter(|probe| !probe.is_finished()).or_else(|| Some(self.probe()));
             } else if commits != last_write.0 {
                 last_write = (commits, now);
@@ -252,7 +252,7 @@ impl StallWatch {
     }
 }
 
-/// A request that fails is repeated with the next tick.
+/// Asks the controller to remove the replicas from their ISRs. A failed request is retried on the next tick.
 async fn resign_all(metadata: Metadata, ids: Vec<TopicIdPartition>) {
     for ids in ids.chunks(RESIGNATIONS_MAX) {
         if let Err(refused) = resign(&metadata, ids.to_vec(), Resignation::FromIsr).await {

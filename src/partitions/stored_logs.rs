@@ -1,10 +1,10 @@
-//! The choice among several logs of one partition that a start finds, after a crash during a move between directories,
-//! or when a missing directory comes back. Pure.
+//! Chooses the current log when startup finds several logs of one partition. That happens after a crash during a move
+//! between directories, or when a missing directory comes back. Pure.
 //!
-//! Invariants: a future log is never the partition's, nor is a log that is leaving for a directory that has one.
-//! Usually that excludes all but one; otherwise the log in the directory that the controller names is the partition's.
-//! The choice stays open, and the partition offline, if that directory is missing, or the one that a log is leaving
-//! for. A log that may be the only one is never deleted.
+//! Invariants: a future log is never the current log, nor is a log that is leaving for a directory that has one.
+//! Usually that excludes all but one; otherwise the log in the directory that the controller assigns is chosen. No log
+//! is chosen, and the partition stays offline, if that directory is missing, or if the directory that a log is leaving
+//! for is missing. A log that may be the only one is never deleted.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,12 @@ use ottla_metadata::directory::is_reserved;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::state::LogRole;
 
-/// The facts about a log that the choice depends on.
+/// The properties of a log that the choice depends on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Candidate {
     pub directory: KafkaUuid,
     pub role: LogRole,
-    /// The latest leader epoch and the log end: the higher, the newer.
+    /// The latest leader epoch and the log end offset. A higher value means a newer log.
     pub age: (Option<LeaderEpoch>, Offset),
 }
 
@@ -32,7 +32,7 @@ impl Candidate {
 /// The data directories that the choice depends on.
 pub(super) struct KnownDirs {
     pub directories: BTreeSet<KafkaUuid>,
-    /// There are others, which could not be opened.
+    /// Some other directories could not be opened.
     pub some_missing: bool,
     /// The directory in which the controller believes the replica to be.
     pub assigned: KafkaUuid,
@@ -62,7 +62,7 @@ pub(super) struct StoredLogs {
 }
 
 impl StoredLogs {
-    /// Sorts the logs of one partition. A log without a role stays on disk as it is.
+    /// Classifies the logs of one partition. A log without a role stays on disk unchanged.
     pub(super) fn sort(logs: Vec<PartitionLog>, dirs: &KnownDirs) -> StoredLogs {
         let candidates: Vec<Candidate> = logs.iter().map(Candidate::of).collect();
         let choice = choose(&candidates, dirs);
@@ -88,7 +88,7 @@ impl StoredLogs {
     }
 }
 
-/// Decides which log is the partition's.
+/// Decides which log is the partition's current one.
 pub(super) fn choose(candidates: &[Candidate], dirs: &KnownDirs) -> Choice {
     let newest = |wanted: &dyn Fn(&Candidate) -> bool| {
         let all = candidates.iter().enumerate().filter(|(_, candidate)| wanted(candidate));
@@ -98,10 +98,11 @@ pub(super) fn choose(candidates: &[Candidate], dirs: &KnownDirs) -> Choice {
     let is_log = |candidate: &Candidate| !matches!(candidate.role, LogRole::Future { .. });
     let is_in = |directory: KafkaUuid| candidates.iter().any(|other| other.directory == directory && is_log(other));
     let has_left = |candidate: &Candidate| matches!(candidate.role, LogRole::Leaving { to } if is_in(to));
-    // Two logs cannot have left for each other. If they have, the controller decides.
+    // Two logs should never each be leaving for the other's directory. If they are, the controller's assignment
+    // decides.
     let log = newest(&|candidate| is_log(candidate) && !has_left(candidate)).or_else(|| newest(&is_log));
     let Some(log) = log else {
-        // Without the log its copy is useless, unless the log is in a missing directory.
+        // A future log is useless without its source log, unless that is in a missing directory.
         let obsolete = if dirs.some_missing { Vec::new() } else { (0..candidates.len()).collect() };
         return Choice { obsolete, ..Choice::default() };
     };

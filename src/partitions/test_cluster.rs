@@ -164,7 +164,7 @@ impl TestCluster {
         assert!(!self.partition(leader).isr_answered(&proposal, &Ok(response)));
     }
 
-    /// The power of a broker fails, and it starts again.
+    /// Simulates a power failure and a restart of a broker.
     pub(super) fn crash(&mut self, id: i32) {
         let replica = &mut self.replicas[id as usize - 1];
         let disk = replica.disk.clone();
@@ -187,7 +187,7 @@ impl TestCluster {
     }
 }
 
-/// What the Fetch API answers to a follower with this id and broker epoch.
+/// The Fetch API's response to a follower with this id and broker epoch.
 pub(super) async fn fetch_as_follower(
     env: &Env,
     leader: &Arc<Partition>,

@@ -1,4 +1,4 @@
-//! What the partitions of a broker need of its tier.
+//! What the partitions of a broker need in order to access its tier.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use ottla_config::Config;
 use ottla_metadata::Metadata;
 use ottla_tier_format::Tier;
 
-/// The tier, and the way to its manifest.
+/// The tier, and access to its manifest.
 pub(super) struct TierAccess {
     pub tier: Tier,
     pub metadata: Metadata,

@@ -1,8 +1,9 @@
-//! Tells the data directories which topics are encrypted, and has their keys made, before the reconciler sees an image.
+//! Informs the data directories which topics are encrypted, and creates their keys, before the reconciler sees an
+//! image.
 //!
-//! Invariants: a topic that must be encrypted is named to every directory before a log of it can take a batch, whether
-//! its key could be made or not: without the key, appends are refused. Only topics that have changed are looked at, and
-//! all of them only when the broker's settings change.
+//! Invariants: a topic that must be encrypted is registered with every directory before any of its logs can accept a
+//! batch, whether or not its key could be created: without the key, appends are rejected. Only changed topics are
+//! examined; all topics are examined only when the broker's settings change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use ottla_base::ids::TopicId;
 use ottla_config::Config;
 use ottla_metadata::{ClusterImage, ResourceKind, Settings, Topic, Topics};
 
-/// What the keys of the topics were last decided from.
+/// The inputs from which the topics' keys were last determined.
 pub struct TopicKeys {
     env: Env,
     partitions: Partitions,
@@ -21,7 +22,7 @@ pub struct TopicKeys {
     topics: Topics,
     settings: Settings,
     latest_job: u32,
-    /// Topics that the last image lacked. They stay encrypted until the reconciler has removed their logs.
+    /// Topics that were missing from the last image. They stay encrypted until the reconciler has removed their logs.
     gone: Vec<TopicId>,
     /// The generations whose keys are not in the ring yet.
     missing: BTreeMap<TopicId, u32>,
@@ -37,7 +38,7 @@ impl TopicKeys {
         TopicKeys { env, partitions, config: None, topics, settings, latest_job: 0, gone, missing, failure: None }
     }
 
-    /// Takes an image into effect. Waits only if the key ring has to be written.
+    /// Applies an image. Waits only if the key ring has to be written.
     pub async fn follow(&mut self, image: &ClusterImage, config: Arc<Config>) {
         let mut wanted: BTreeMap<_, _> = self.gone.drain(..).map(|topic| (topic, None)).collect();
         for topic in self.changed(image, &config) {
@@ -103,7 +104,7 @@ impl TopicKeys {
         self.partitions.log_dirs().open.first()?.log_keys().generation(topic)
     }
 
-    /// The topics whose replicas, settings or jobs have changed since the last image, some of them twice.
+    /// The topics whose replicas, settings or jobs have changed since the last image. May contain duplicates.
     fn changed(&mut self, image: &ClusterImage, config: &Arc<Config>) -> Vec<Arc<Topic>> {
         let changes = image.topics.changes_since(&self.topics);
         self.gone = changes.gone.iter().map(|topic| topic.id).collect();

@@ -1,10 +1,10 @@
-//! The recent traffic of the partitions of this broker: bytes and records, in and out.
+//! The recent traffic of this broker's partitions: bytes and records, in and out.
 //!
-//! A partition notes its counters here before the first change of each period, and its traffic is the difference. So a
-//! period costs as much as partitions were in use, however many are hosted.
+//! A partition records its counters here before their first change in each period, and its traffic is the difference.
+//! So the cost of a period is proportional to the number of active partitions, however many are hosted.
 //!
-//! Invariant: a partition is noted at most once in a period. A batch that is counted while a period ends may be counted
-//! in both.
+//! Invariant: a partition is recorded at most once per period. A batch that is counted while a period ends may be
+//! counted in both periods.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use ottla_base::ids::TopicIdPartition;
 
-/// Counters of one partition since the start, for metrics.
+/// Counters of one partition since startup, for metrics.
 #[derive(Default)]
 pub struct PartitionMeters {
     pub messages_in: AtomicU64,
@@ -25,7 +25,7 @@ pub struct PartitionMeters {
     pub fetch_requests: AtomicU64,
     pub failed_produce: AtomicU64,
     pub failed_fetch: AtomicU64,
-    /// It shares a word with the flag below, so that a partition stays in its size class of the allocator.
+    /// Shares a word with the flag below, so that a partition stays in its allocator size class.
     pub corrupt_reads: AtomicU32,
     is_noted: AtomicBool,
 }
@@ -40,20 +40,20 @@ pub struct TrafficCounts {
     pub records_out: u64,
 }
 
-/// The traffic of each partition that had any, since a time of the replication context's clock.
+/// The traffic of each partition that had any, since a point in time on the replication context's clock.
 #[derive(Default)]
 pub struct TrafficPeriod {
     pub since_ms: u64,
     pub counts: BTreeMap<TopicIdPartition, TrafficCounts>,
 }
 
-/// The period that runs, and the one before it.
+/// The current period, and the one before it.
 #[derive(Default)]
 pub struct RecentTraffic {
     /// When the period began, and the counters of its partitions before their first change.
     running: Mutex<(u64, Vec<(TopicIdPartition, TrafficCounts)>)>,
     last: Mutex<Arc<TrafficPeriod>>,
-    /// Records that consumers got in the period that runs.
+    /// Records that consumers received in the current period.
     pub(super) records_out: AtomicU64,
 }
 
@@ -85,7 +85,7 @@ impl RecentTraffic {
         TrafficCounts { records_out: self.records_out.swap(0, Ordering::Relaxed), ..sums }
     }
 
-    /// The last period together with the one that runs, for some partitions. `counted` is
+    /// The traffic of the last period plus the current one, for the selected partitions. `counted` is
     /// [`PartitionMeters::counts`] of a hosted partition.
     pub(super) fn read(
         &self,
@@ -106,7 +106,7 @@ impl RecentTraffic {
 }
 
 impl PartitionMeters {
-    /// The counters at the end of a period. Their next change is noted again.
+    /// The counters at the end of a period. Their next change is recorded again.
     pub(super) fn end_period(&self) -> TrafficCounts {
         self.is_noted.store(false, Ordering::Relaxed);
         self.counts()

@@ -15,7 +15,7 @@ use ottla_storage::log::PartitionLog;
 /// Logs by partition; several if a partition was moving between directories.
 pub(super) type Logs = BTreeMap<TopicIdPartition, Vec<PartitionLog>>;
 
-/// Most partitions that one log line names.
+/// The maximum number of partitions that one log message lists.
 const NAMED_MAX: usize = 10;
 
 /// Splits logs into those that are obsolete and those that are kept.
@@ -29,7 +29,7 @@ fn is_obsolete(id: TopicIdPartition, logs: &[PartitionLog], image: &ClusterImage
     topic.partition(id.partition).is_some_and(|partition| latest.is_none_or(|latest| latest < partition.leader_epoch))
 }
 
-/// Logs which logs are kept without being served.
+/// Reports the logs that are kept without being served.
 pub(super) fn report(kept: &Logs, log_dirs: &LogDirs) {
     *log_dirs.unclaimed_topics.lock() = kept.keys().map(|id| id.topic).collect();
     let before = log_dirs.unclaimed.swap(kept.len(), Ordering::Relaxed);

@@ -1,11 +1,11 @@
-//! Which producers may begin a transaction in a partition (Kafka's `VerificationStateEntry`, KIP-890). Pure.
+//! Tracks which producers may begin a transaction in a partition (Kafka's `VerificationStateEntry`, KIP-890). Pure.
 //!
-//! A producer may write in its transaction if the coordinator knows that the partition is part of it; else the
-//! coordinator would never end the transaction here. The coordinator is asked before the first batch. Between its
-//! answer and the append, a marker may end that transaction, and the batch would begin another one. So each question
-//! has an id, which the marker makes worthless.
+//! A producer may write in its transaction only if the coordinator knows that the partition is part of it; otherwise
+//! the coordinator would never end the transaction here. The coordinator is queried before the first batch. Between its
+//! response and the append, a marker may end that transaction, and the batch would then begin another one. So each
+//! verification has an id, which the marker invalidates.
 //!
-//! Invariant: at most one question per producer. It is forgotten with the first batch that is appended.
+//! Invariant: there is at most one verification per producer. It is removed when the first batch is appended.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +21,15 @@ struct Verification {
     id: VerificationId,
     began_ms: WallMillis,
     epoch: i16,
-    /// The lowest sequence that was to be appended: what follows must not come first.
+    /// The lowest sequence number that the producer tried to append. A batch with a higher one must not be appended
+    /// first.
     lowest_sequence: i32,
-    /// The coordinator adds the partition, for clients whose epoch rises with every transaction.
+    /// The coordinator adds the partition to the transaction. Used for clients whose epoch is bumped with every
+    /// transaction.
     adds: bool,
 }
 
-/// The questions about transactions that have not begun in a partition.
+/// The pending verifications of transactions that have not yet begun in a partition.
 #[derive(Default)]
 pub struct Verifications {
     producers: BTreeMap<ProducerId, Verification>,
@@ -35,7 +37,7 @@ pub struct Verifications {
 }
 
 impl Verifications {
-    /// Begins a question, or takes part in the one that is open.
+    /// Begins a verification, or joins the pending one.
     pub fn begin(
         &mut self,
         producer: ProducerIdentity,
@@ -58,7 +60,7 @@ impl Verifications {
         Ok(id)
     }
 
-    /// Refuses a batch that would begin a transaction without the word of its coordinator.
+    /// Rejects a batch that would begin a transaction that its coordinator has not verified.
     pub fn admit(
         &self,
         producers: &Producers,
@@ -69,7 +71,7 @@ impl Verifications {
         if verified == Verified::Unchecked || producers.has_open_txn(header.producer_id, header.producer_epoch) {
             return Ok(());
         }
-        // What was appended before is acknowledged again, and an epoch that is over has an error of its own.
+        // A duplicate batch is acknowledged again, and a stale epoch has its own error.
         if matches!(
             producers.check(header, origin),
             Ok(Sequence::Duplicate { .. }) | Err(ErrorCode::InvalidProducerEpoch)
@@ -94,8 +96,8 @@ impl Verifications {
         }
     }
 
-    /// A marker was appended. Where the epoch rises with every transaction, the marker has that of the next one, which
-    /// may already have asked.
+    /// A marker was appended. If the epoch is bumped with every transaction, the marker carries the epoch of the next
+    /// transaction, which may already have begun its verification.
     pub fn ended(&mut self, marker: &TransactionMarker) {
         let is_next = |known: &Verification| known.adds && known.epoch == marker.producer_epoch;
         if self.producers.get(&marker.producer_id).is_some_and(|known| !is_next(known)) {
@@ -103,7 +105,7 @@ impl Verifications {
         }
     }
 
-    /// Forgets questions that led to nothing for `idle_ms_max`.
+    /// Expires verifications that have not led to an append within `idle_ms_max`.
     pub fn expire(&mut self, now_ms: WallMillis, idle_ms_max: i64) {
         self.producers.retain(|_, known| now_ms.saturating_sub(known.began_ms) < idle_ms_max);
     }

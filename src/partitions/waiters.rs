@@ -1,7 +1,7 @@
-//! The requests that wait for a partition: produces for the high watermark or the leader's disk, deletions for the low
-//! watermark, fetches for news (Kafka's purgatories).
+//! The requests that wait on a partition (Kafka's purgatories): produce requests wait for the high watermark or the
+//! leader's disk, deletions for the low watermark, and fetches for changes.
 //!
-//! Invariants: a wait for an offset is answered exactly once, when the offset is reached or the partition changes its
+//! Invariants: a wait for an offset is completed exactly once, when the offset is reached or the partition changes its
 //! role. A fetch is woken at most once per registration, and then checks its partitions itself. The lists are bounded
 //! by the requests in flight, which the network layer limits, and by the fetch sessions.
 
@@ -34,7 +34,7 @@ impl FetchWait {
         Arc::default()
     }
 
-    /// Waits for the next news, or returns at once if there was any since the last call.
+    /// Waits for the next change, or returns immediately if there was one since the last call.
     pub async fn news(&self) {
         self.news.notified().await;
     }
@@ -47,7 +47,7 @@ pub enum OffsetWait {
 }
 
 impl OffsetWait {
-    /// The outcome, if it is known by now. Ends the wait, as a poll does that is ready.
+    /// The outcome, if it is already known. Like a poll that returns ready, this ends the wait.
     pub fn outcome(&mut self) -> Option<Commit> {
         match self {
             OffsetWait::Over(outcome) => Some(*outcome),
@@ -75,7 +75,7 @@ impl Future for OffsetWait {
 /// Requests that wait for one kind of offset to be reached.
 #[derive(Default)]
 pub struct OffsetWaits {
-    /// In the order of offsets; those of the same one in the order in which they began.
+    /// Sorted by offset. Waits for the same offset are in the order in which they began.
     waits: VecDeque<(Offset, oneshot::Sender<Commit>)>,
 }
 
@@ -83,7 +83,7 @@ impl OffsetWaits {
     /// Begins a wait, which resolves when the offset is `end` or higher.
     pub fn register(&mut self, end: Offset) -> OffsetWait {
         let (sender, outcome) = oneshot::channel();
-        // Requests wait for the end of the log, so a new one mostly belongs behind all others.
+        // Requests wait for the end of the log, so a new one usually belongs after all others.
         let behind = self.waits.iter().rev().take_while(|(offset, _)| *offset > end).count();
         self.waits.insert(self.waits.len() - behind, (end, sender));
         OffsetWait::Registered(outcome)
@@ -93,7 +93,7 @@ impl OffsetWaits {
         self.waits.is_empty()
     }
 
-    /// Answers the waits up to `offset`.
+    /// Completes the waits up to `offset`.
     pub fn reached(&mut self, offset: Offset) {
         while let Some((_, sender)) = self.waits.pop_front_if(|(end, _)| *end <= offset) {
             // The request may have timed out.
@@ -108,14 +108,14 @@ impl OffsetWaits {
     }
 }
 
-/// Fetches that wait for news.
+/// Fetches that wait for changes.
 #[derive(Default)]
 pub struct FetchWaits(Vec<Arc<FetchWait>>);
 
 impl FetchWaits {
-    /// Wakes `wait` once, with the next news.
+    /// Wakes `wait` once, on the next change.
     pub fn register(&mut self, wait: &Arc<FetchWait>) {
-        // Only these lists still refer to a fetch that has ended. They drop such fetches before they grow.
+        // A finished fetch is referenced only by these lists. Drop such fetches before the list grows.
         if self.0.len() >= 16 && self.0.len().is_power_of_two() {
             self.0.retain(|fetch| Arc::strong_count(fetch) > 1);
         }
@@ -131,24 +131,24 @@ impl FetchWaits {
 /// The requests that wait for one partition.
 #[derive(Default)]
 pub struct Waiters {
-    /// For the high watermark.
+    /// Waits for the high watermark.
     pub commits: OffsetWaits,
-    /// For this replica's stable storage.
+    /// Waits for this replica's stable storage.
     pub syncs: OffsetWaits,
-    /// For the low watermark.
+    /// Waits for the low watermark.
     pub deletions: OffsetWaits,
     pub fetches: FetchWaits,
-    /// Fetches up to the log end: also woken by appends.
+    /// Fetches that read up to the log end, which appends also wake.
     pub end_fetches: FetchWaits,
     /// Fetch sessions, and those of them that read up to the log end.
     pub sessions: ChangeWatches,
     pub end_sessions: ChangeWatches,
-    /// A read has found its records neither in the tail cache nor on disk yet: the next sync is news.
+    /// A read found its records neither in the tail cache nor on disk yet, so the next sync must wake the fetches.
     pub has_read_behind_disk: bool,
 }
 
 impl Waiters {
-    /// The partition changes its role: answers every wait with `code`.
+    /// Fails every wait with `code`, because the partition's role is changing.
     pub fn fail(&mut self, code: ErrorCode) {
         for waits in [&mut self.commits, &mut self.syncs, &mut self.deletions] {
             waits.fail(code);
@@ -163,7 +163,7 @@ impl Waiters {
         self.wake_end_fetches();
     }
 
-    /// Wakes the fetches up to the log end.
+    /// Wakes the fetches that read up to the log end.
     pub fn wake_end_fetches(&mut self) {
         self.end_fetches.wake();
         self.end_sessions.wake();

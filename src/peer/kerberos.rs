@@ -35,7 +35,7 @@ pub(super) async fn service_ticket(
     {
         return Ok(Arc::clone(ticket));
     }
-    // A task of its own, because a connection may time out before the second KDC is tried.
+    // Renewal runs in a separate task, because a connection may time out before the second KDC is tried.
     let renewal = env.spawn(renew(env.clone(), Arc::clone(client), service));
     match held {
         Some(ticket) => Ok(ticket),

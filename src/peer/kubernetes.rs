@@ -1,6 +1,7 @@
-//! Reads a Secret or a ConfigMap from the API of Kubernetes, as Strimzi's config providers do.
+//! Reads a Secret or a ConfigMap from the Kubernetes API, as Strimzi's config providers do.
 //!
-//! The pod's service account is used. The variables that replace its parts are those of the library of these providers.
+//! It uses the pod's service account. The environment variables that override parts of it are those of the library that
+//! these providers use.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use ottla_security::web_access::WebAccess;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// The entries of an object. Blocks, and must not be called by a task.
+/// Reads the entries of an object. Blocks, and must not be called from an async task.
 pub fn read(object: &KubernetesObject, environment: &[(String, String)]) -> Result<BTreeMap<String, String>, String> {
     let variable = |name: &str| {
         let found =

@@ -42,13 +42,14 @@ use ottla_wire::frame::{FrameBuffer, FrameRefused, SIZE_BYTES};
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::{bridge, guard, schema};
 
-/// Most requests in flight on one connection; as many wait in the queue, and further callers wait for a place in it.
+/// The maximum number of requests in flight on one connection. The queue holds as many again, and further callers wait
+/// for space in it.
 const IN_FLIGHT_MAX: usize = 64;
 
 /// The largest response: a snapshot or a fetch of the largest batches.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// Requests are collected up to this size while the socket takes no more.
+/// Outgoing requests are buffered up to this size while the socket is not writable.
 const OUTGOING_BYTES: usize = 1 << 20;
 
 /// Where a node listens.
@@ -74,7 +75,7 @@ pub const HTTP_PORT: &str = "this port serves HTTP, not the Kafka protocol";
 /// Why a request has no response, in a sentence for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerFailed {
-    /// The request was not sent: it has no effect.
+    /// The request was not sent, so it had no effect.
     NotSent(String),
     /// The request was sent and may take effect.
     Unanswered(String),
@@ -89,7 +90,7 @@ impl fmt::Display for PeerFailed {
 
 impl std::error::Error for PeerFailed {}
 
-/// Opens every connection to other nodes of the cluster, and logs in on it. Cheap to clone.
+/// Opens and authenticates all connections to other nodes of the cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Connector {
     env: Env,
@@ -97,13 +98,13 @@ pub struct Connector {
     signer: Option<Arc<dyn LoginSigner>>,
 }
 
-/// Makes the only message of a SASL login, once for each connection.
+/// Creates the single message of a SASL authentication, once for each connection.
 pub trait LoginSigner: Send + Sync {
     fn mechanism(&self) -> &'static str;
     fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>>;
 }
 
-/// A connector that logs in by `signer`.
+/// Returns a connector that authenticates with `signer`.
 pub fn with_signer(connector: Connector, signer: Arc<dyn LoginSigner>) -> Connector {
     Connector { signer: Some(signer), ..connector }
 }
@@ -112,7 +113,7 @@ pub fn with_signer(connector: Connector, signer: Arc<dyn LoginSigner>) -> Connec
 type OpenedConnection = (Box<dyn Duplex>, Option<Duration>);
 
 impl Connector {
-    /// Connects to listeners that have this security.
+    /// Creates a connector for listeners with these security settings.
     pub fn new(env: &Env, security: &OutgoingSecurity) -> Connector {
         Connector { env: env.clone(), security: Arc::new(security.clone()), signer: None }
     }
@@ -139,7 +140,7 @@ impl Connector {
         Peer { env: self.env.clone(), address, calls, was_rejected }
     }
 
-    /// Time, randomness and tasks of the process that connects.
+    /// The clock, randomness and task spawner of the connecting process.
     pub fn env(&self) -> &Env {
         &self.env
     }
@@ -149,7 +150,7 @@ impl Connector {
         Ok(self.open_for(address).await?.0)
     }
 
-    /// A new connection, and how long its login counts.
+    /// Opens a connection, and returns it with the lifetime of its SASL session.
     fn open_for<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, io::Result<OpenedConnection>> {
         Box::pin(async move {
             let mut stream = self.env.net().connect(&address.host, address.port).await?;
@@ -190,7 +191,7 @@ struct QueuedRequest {
     body: Bytes,
     deadline: Instant,
     answer: oneshot::Sender<Result<Bytes, PeerFailed>>,
-    /// The request is sent although nothing waits for its answer.
+    /// The request is sent even though nothing waits for its response.
     is_posted: bool,
 }
 
@@ -200,7 +201,7 @@ impl Peer {
         &self.address
     }
 
-    /// Sends a request and waits for its answer, for as long as `deadline` at most.
+    /// Sends a request and waits at most `deadline` for its response.
     pub async fn call<Q: Request>(
         &self,
         version: i16,
@@ -214,7 +215,7 @@ impl Peer {
         })
     }
 
-    /// Sends a request whose answer is of no interest, behind earlier ones. It is dropped if the queue is full.
+    /// Queues a request after earlier ones, and ignores its response. The request is dropped if the queue is full.
     pub fn post<Q: Request>(&self, version: i16, request: &Q, deadline: Duration) {
         let Ok(body) = encode(version, request) else { return };
         let deadline = self.env.now() + deadline;
@@ -229,7 +230,7 @@ impl Peer {
         });
     }
 
-    /// Sends a body that is already encoded, and gives the body of the answer. The answer was not walked.
+    /// Sends an already encoded body and returns the response body, which has not been validated.
     pub async fn call_raw(
         &self,
         api_key: i16,
@@ -272,7 +273,7 @@ pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, String> {
     }
 }
 
-/// The answer to a `Q` of `version` from its body, which is walked first. The error is a sentence for the log.
+/// Validates and decodes the response body for a `Q` of `version`. The error is a sentence for the log.
 pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, String> {
     let shape = schema::response(Q::KEY, version).ok_or("unknown API version")?;
     guard::walk_answer(shape, &body).map_err(|malformed| malformed.to_string())?;
@@ -286,7 +287,7 @@ pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, Stri
     Q::Response::decode(&mut body, known).map_err(|error| error.to_string())
 }
 
-/// The share of a login's life after which its connection makes way for a new one.
+/// The fraction of a SASL session's lifetime after which its connection is replaced by a new one.
 const SESSION_SHARE: f64 = 0.85;
 
 /// The task that owns a connection.
@@ -359,8 +360,9 @@ impl PeerConnection {
         }
     }
 
-    /// Sends requests and receives responses until the connection fails, and says why; `None` after the last handle was
-    /// dropped. From `retires` on nothing more is sent, because the other side would close the connection over it.
+    /// Sends requests and receives responses until the connection fails, and returns the reason; `None` after the last
+    /// handle was dropped. Nothing more is sent after `retires`, because the other side would react by closing the
+    /// connection.
     async fn serve(
         &mut self,
         stream: Box<dyn Duplex>,
@@ -432,7 +434,7 @@ impl PeerConnection {
     }
 }
 
-/// Writes what there is, or flushes once there is nothing; true if it has flushed.
+/// Writes buffered data, or flushes if there is none. Returns true if it flushed.
 async fn write(writer: &mut WriteHalf<Box<dyn Duplex>>, outgoing: &mut BytesMut) -> io::Result<bool> {
     if !outgoing.has_remaining() {
         return writer.flush().await.map(|()| true);

@@ -1,4 +1,4 @@
-//! Logs a new connection in by SASL, before it carries requests.
+//! Authenticates a new connection with SASL before it carries requests.
 
 use std::fmt::Display;
 use std::io;
@@ -25,10 +25,11 @@ const HANDSHAKE_VERSION: i16 = 1;
 /// Version 2 adds nothing, and older Kafka-compatible services lack it.
 const AUTHENTICATE_VERSION: i16 = 1;
 
-/// The largest answer during a login (`sasl.server.max.receive.size`).
+/// The maximum response size during authentication (`sasl.server.max.receive.size`).
 const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 
-/// Logs in on `stream`; returns how long the login counts, if the other side has a limit. The error says why it failed.
+/// Authenticates on `stream`, and returns the session lifetime if the other side limits it. The error says why
+/// authentication failed.
 pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credentials) -> io::Result<Option<Duration>> {
     let mut connection = LoginConnection { stream, correlation_id: 0, session_ms: 0 };
     match credentials {
@@ -36,7 +37,7 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
         Credentials::Token(source) => {
             let token = Box::pin(tokens::token(env, source)).await.map_err(refused)?;
             connection.shake_hands(SaslMechanism::OAuthBearer.name()).await?;
-            // A refusal comes as a text, which is acknowledged before the error follows.
+            // A rejection arrives as a message, which must be acknowledged before the error follows.
             let refusal = connection.token(bearer::message(&token, &source.extensions)).await?;
             if !refusal.is_empty() {
                 tokens::refused(env, source);
@@ -59,7 +60,7 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
     Ok(connection.session())
 }
 
-/// The same with one message, which `signer` makes for this `host`.
+/// Authenticates with a single message, which `signer` creates for `host`.
 pub async fn log_in_signed(
     stream: &mut dyn Duplex,
     signer: &dyn LoginSigner,
@@ -77,7 +78,7 @@ pub async fn log_in_signed(
     Ok(connection.session())
 }
 
-/// The same with a Kerberos ticket for the broker at `host`.
+/// Authenticates with a Kerberos ticket for the broker at `host`.
 pub async fn log_in_with_kerberos(
     env: &Env,
     stream: &mut dyn Duplex,
@@ -99,11 +100,11 @@ fn refused(why: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL login failed: {why}"))
 }
 
-/// A connection that has not logged in yet: one request at a time.
+/// A connection that has not authenticated yet. It carries one request at a time.
 struct LoginConnection<'a> {
     stream: &'a mut dyn Duplex,
     correlation_id: i32,
-    /// What the last answer says of the life of the login; 0: it has no end.
+    /// The session lifetime in the last response; 0 means unlimited.
     session_ms: i64,
 }
 
@@ -125,7 +126,7 @@ impl LoginConnection<'_> {
         Ok(())
     }
 
-    /// Sends a token and returns the one in the answer.
+    /// Sends a token and returns the token in the response.
     async fn token(&mut self, token: Vec<u8>) -> io::Result<Bytes> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
         let response = self.call(AUTHENTICATE_VERSION, &request).await?;

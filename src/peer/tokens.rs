@@ -1,6 +1,8 @@
-//! Gets the tokens with which this process logs in by OAUTHBEARER, and keeps each until it is due.
+//! Obtains the tokens with which this process authenticates by OAUTHBEARER, and caches each until it is due for
+//! renewal.
 //!
-//! Invariants: a provider is asked by one task at a time. While it is away, a token that has not expired stays in use.
+//! Invariants: one task at a time queries a provider. While the provider is unavailable, a token that has not expired
+//! stays in use.
 
 use std::sync::Arc;
 
@@ -13,12 +15,12 @@ use ottla_security::identity_provider::{
 };
 use ottla_security::{Secret, bearer};
 
-/// The shortest time for which a token is kept, whatever it says and whatever becomes of the login.
+/// The minimum time for which a token is cached, regardless of its expiry and of whether authentication succeeds.
 const KEPT_MS_MIN: i64 = 1000;
-/// How long a token is kept that does not say when it expires.
+/// How long a token without an expiry time is cached.
 const LIFE_MS_UNKNOWN: i64 = 60_000;
 
-/// A token to log in with now. The error is a sentence for the operator.
+/// Returns a token to authenticate with now. The error is a sentence for the operator.
 pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, String> {
     let endpoint = match &source.origin {
         TokenOrigin::Unsigned(claims) => return Ok(bearer::unsigned_token(claims.clone(), env.wall_ms())),
@@ -29,7 +31,7 @@ pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, Strin
     let is_usable = held.as_ref().is_some_and(|held| env.wall_ms() < held.expires_ms);
     let is_due = held.as_ref().is_none_or(|held| env.wall_ms() >= held.renew_ms);
     if !is_usable || (is_due && source.turn.available_permits() > 0) {
-        // A task of its own, because a connection gives up sooner than a provider may answer.
+        // Renewal runs in a separate task, because a connection may time out before the provider responds.
         let renewal = env.spawn(renew(env.clone(), source.clone()));
         let renewed =
             if is_usable { env.timeout(endpoint.access.backoff * 10, renewal).await } else { Some(renewal.await) };
@@ -41,7 +43,7 @@ pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, Strin
     Ok(held.map(|held| String::from_utf8_lossy(&held.token.0).into_owned()).unwrap_or_default())
 }
 
-/// Has the token that a broker has refused replaced soon: the provider may have withdrawn its key.
+/// Schedules an early renewal of a token that a broker rejected, because the provider may have withdrawn its key.
 pub fn refused(env: &Env, source: &TokenSource) {
     let soon = env.wall_ms() + KEPT_MS_MIN;
     source.held.rcu(|held| {
@@ -59,7 +61,7 @@ pub fn refused(env: &Env, source: &TokenSource) {
 async fn renew(env: Env, source: Arc<TokenSource>) -> Result<(), String> {
     let TokenOrigin::Endpoint(endpoint) = &source.origin else { return Ok(()) };
     let Ok(_turn) = source.turn.try_acquire() else {
-        // The answer to the other task is the answer to this one.
+        // Wait for the other task and use its result.
         drop(source.turn.acquire().await);
         let is_usable = source.held.load().as_ref().is_some_and(|held| env.wall_ms() < held.expires_ms);
         return is_usable.then_some(()).ok_or_else(|| format!("{TOKEN_URL}={}: cannot obtain a token", endpoint.url));

@@ -1,7 +1,7 @@
-//! Requests to web servers: identity providers, the API of Kubernetes, schema registries and Kafka Connect.
+//! Requests to web servers: identity providers, the Kubernetes API, schema registries and Kafka Connect.
 //!
-//! Invariants: a redirect never leads from `https:` to `http:`, and a request with credentials never to another server.
-//! Errors show no header and no body of a request.
+//! Invariants: a redirect from `https:` to `http:` is never followed, and a request with credentials is never
+//! redirected to another server. Errors never include a request's headers or body.
 
 use std::fmt::{self, Display};
 use std::io;
@@ -27,16 +27,16 @@ use ottla_security::web_access::WebAccess;
 
 pub use hyper::Method;
 
-/// The largest document that is taken. A Secret of Kubernetes has up to 1 MiB, and comes in base64.
+/// The maximum size of a response body. A Kubernetes Secret can have up to 1 MiB, and is encoded in base64.
 const BYTES_MAX: usize = 4 << 20;
-/// The largest answer of [`send_json`]: a list of a million subjects.
+/// The maximum response size for [`send_json`], enough for a list of a million subjects.
 const JSON_BYTES_MAX: usize = 256 << 20;
 const REDIRECTS_MAX: usize = 10;
 const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 /// How Ottla names itself to web servers.
 pub const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 
-/// What a web server is asked.
+/// A request to a web server.
 #[derive(Default)]
 pub struct WebRequest<'a> {
     /// Begins with `http:` or `https:`.
@@ -68,7 +68,7 @@ fn lasting(why: impl Display) -> WebFailure {
     WebFailure { why: why.to_string(), may_pass: false }
 }
 
-/// The body of the answer. Failures that may pass are tried again, as `access` says.
+/// Sends a request and returns the response body. Transient failures are retried as `access` specifies.
 pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, String> {
     let deadline = env.now() + access.backoff_max;
     let mut pause = access.backoff;
@@ -83,12 +83,13 @@ pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Re
     }
 }
 
-/// The status and the body of the answer, also of a refusal. The `form` of the request is JSON. One attempt is made.
+/// Returns the status and body of the response, even for an error status. The `form` of the request is JSON. Only one
+/// attempt is made.
 pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<(u16, Bytes), String> {
     send_json_as(env, access, None, request).await
 }
 
-/// As [`send_json`], with another `method` than GET or POST.
+/// Like [`send_json`], but with a `method` other than GET or POST.
 pub async fn send_json_as(
     env: &Env,
     access: &WebAccess,
@@ -114,7 +115,8 @@ pub async fn send_direct(
     Ok((response.status().as_u16(), response.into_body()))
 }
 
-/// A connection to the server of `url`, for requests of the caller's own. Only `https:` goes through the proxy.
+/// Opens a connection to the server of `url`, on which the caller sends its own requests. Only `https:` goes through
+/// the proxy.
 pub async fn connect(env: &Env, access: &WebAccess, url: &str) -> Result<Box<dyn Duplex>, String> {
     let request = &WebRequest { url, ..WebRequest::default() };
     let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
@@ -225,7 +227,7 @@ impl Exchange<'_> {
         self.secured(&target, self.env.net().connect(&target.host, target.port).await.map_err(passing)?).await
     }
 
-    /// The stream with TLS, if the address asks for it.
+    /// Wraps the stream in TLS if the URL requires it.
     async fn secured(&self, target: &WebTarget, stream: Box<dyn Duplex>) -> Result<Box<dyn Duplex>, WebFailure> {
         if !target.is_encrypted {
             return Ok(stream);
@@ -281,14 +283,14 @@ impl Exchange<'_> {
         let request = request.map_err(lasting)?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(passing)?;
         self.env.spawn(async move {
-            // The answer says what went wrong.
+            // Any error is reported through the response.
             let _ = connection.with_upgrades().await;
         });
         sender.send_request(request).await.map_err(passing)
     }
 }
 
-/// The body of an answer that is a success.
+/// Returns the body of a successful response, or otherwise an error.
 fn judged(response: Response<Bytes>) -> Result<Bytes, WebFailure> {
     if response.status().is_success() {
         return Ok(response.into_body());
@@ -306,7 +308,7 @@ fn refusal(status: StatusCode, reason: &str) -> WebFailure {
     WebFailure { why: format!("HTTP {status}{reason}"), may_pass }
 }
 
-/// An address, taken apart.
+/// A parsed URL.
 struct WebTarget {
     uri: Uri,
     is_encrypted: bool,
@@ -335,7 +337,7 @@ impl WebTarget {
         if self.is_encrypted { "https" } else { "http" }
     }
 
-    /// The address that `location` means in an answer from here.
+    /// Resolves the `location` of a redirect relative to this URL.
     fn joined(&self, location: &str) -> String {
         let base = Url::parse(&format!("{}://{}{}", self.scheme(), self.authority, self.uri.path()));
         base.and_then(|base| base.join(location)).map_or_else(|_| location.to_owned(), String::from)

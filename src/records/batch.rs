@@ -1,5 +1,5 @@
-//! Whole record batches: splitting bytes into them, their CRC, what the leader stamps into them, and building small
-//! ones.
+//! Operations on whole record batches: splitting a buffer into batches, checking the CRC, stamping the fields that the
+//! leader assigns, and building small batches.
 //!
 //! Invariants: [`stamp`] leaves the records untouched. Every batch built here is sealed with a valid CRC.
 
@@ -16,13 +16,13 @@ use super::record::{self, Fields, Header};
 use super::stream::{self, RecordDeltas};
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 
-/// Splits bytes into batches. Each item shares the memory of `bytes`. Bytes left over that are no whole batch give
-/// one last `Err`; after an `Err` the iterator is at its end.
+/// Splits `bytes` into batches. Each item shares the memory of `bytes`. Trailing bytes that do not form a whole batch
+/// yield a final `Err`; the iterator ends after any `Err`.
 pub fn batches(bytes: Bytes) -> BatchIter {
     BatchIter { rest: bytes }
 }
 
-/// The batches in a run of bytes.
+/// An iterator over the batches in a buffer.
 pub struct BatchIter {
     rest: Bytes,
 }
@@ -49,7 +49,7 @@ impl Iterator for BatchIter {
     }
 }
 
-/// True if the CRC of exactly one batch is right.
+/// True if `batch`, which must be exactly one batch, has a valid CRC.
 pub fn crc_matches(batch: &[u8]) -> bool {
     let stored = batch.get(layout::CRC..).and_then(|bytes| bytes.first_chunk::<4>());
     match (stored, batch.get(layout::ATTRIBUTES..)) {
@@ -58,20 +58,20 @@ pub fn crc_matches(batch: &[u8]) -> bool {
     }
 }
 
-/// What [`stamp`] does to a batch's timestamps. Both rewrites change bytes under the CRC.
+/// What [`stamp`] does to a batch's timestamps. Both kinds of rewrite change bytes that the CRC covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Timestamps {
-    /// They are right as they came.
+    /// The timestamps are correct as received.
     Keep,
-    /// CreateTime: the producer's `max_timestamp` or timestamp type was wrong; this is the largest of the records.
+    /// CreateTime: the producer's `max_timestamp` or timestamp type was wrong; `max` is the largest record timestamp.
     Created { max: i64 },
-    /// LogAppendTime: the broker's clock stands for every record.
+    /// LogAppendTime: the broker's time is used as the timestamp of every record.
     Appended(WallMillis),
 }
 
-/// Makes a checked batch the log's: base offset, leader epoch and, where asked for, timestamps. Works in place if
-/// the memory of `batch` is not shared, otherwise on one copy. Recomputes the CRC only if it changed what the CRC
-/// covers.
+/// Prepares a validated batch for the log by setting its base offset, its leader epoch and, if requested, its
+/// timestamps. Works in place if the memory of `batch` is not shared, otherwise on one copy. Recomputes the CRC only if
+/// bytes that the CRC covers were changed.
 pub fn stamp(batch: impl Into<BytesMut>, base_offset: Offset, epoch: LeaderEpoch, timestamps: Timestamps) -> Bytes {
     let mut bytes = batch.into();
     assert!(bytes.len() >= HEADER_BYTES, "a batch is checked before it is stamped");
@@ -92,12 +92,12 @@ pub fn stamp(batch: impl Into<BytesMut>, base_offset: Offset, epoch: LeaderEpoch
     bytes.freeze()
 }
 
-/// Re-encodes the records of a batch with another codec, and with offset deltas 0, 1, 2… Everything else stays.
+/// Re-encodes the records of a batch with another codec, and with offset deltas 0, 1, 2… Everything else is preserved.
 pub fn rebuild(batch: &Bytes, codec: Codec, level: Option<i32>) -> Result<Bytes, BatchError> {
     rebuild_with(batch, codec, Encoder::new(codec, level, usize::MAX))
 }
 
-/// As [`rebuild`], with an encoder of `codec` that has a limit.
+/// Like [`rebuild`], but uses the given `codec` encoder, which has a size limit.
 pub(super) fn rebuild_with(batch: &[u8], codec: Codec, encoder: Encoder) -> Result<Bytes, BatchError> {
     let header = record::header_v2(batch)?;
     let mut offsets = 0..;
@@ -108,12 +108,12 @@ pub(super) fn rebuild_with(batch: &[u8], codec: Codec, encoder: Encoder) -> Resu
     Ok(BatchHeader { attributes, last_offset_delta, ..header }.seal(&body))
 }
 
-/// A batch that takes one offset and has no record, like those that compaction leaves.
+/// Builds a batch that occupies one offset and has no records, like those that compaction leaves behind.
 pub fn without_records() -> Bytes {
     BatchHeader { last_offset_delta: 0, ..BatchBuilder::new(NO_TIMESTAMP).header }.seal(&[])
 }
 
-/// Builds a small batch: what coordinators write.
+/// Builds small batches, such as those that coordinators write.
 pub struct BatchBuilder {
     header: BatchHeader,
     body: BytesMut,
@@ -140,7 +140,8 @@ impl BatchBuilder {
         BatchBuilder { header, body: BytesMut::new() }
     }
 
-    /// Sets the producer; `base_sequence` is [`NO_SEQUENCE`] for what a coordinator writes on a producer's behalf.
+    /// Sets the producer. `base_sequence` is [`NO_SEQUENCE`] for batches that a coordinator writes on a producer's
+    /// behalf.
     pub fn producer(mut self, id: ProducerId, epoch: i16, base_sequence: i32) -> BatchBuilder {
         self.header.producer_id = id;
         self.header.producer_epoch = epoch;
@@ -164,7 +165,7 @@ impl BatchBuilder {
         self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
     }
 
-    /// Records so far.
+    /// The number of records added so far.
     pub fn count(&self) -> i32 {
         self.header.records_count
     }
@@ -191,11 +192,11 @@ impl BatchBuilder {
     }
 }
 
-/// What the single record of an end-of-transaction marker says (`EndTransactionMarker`).
+/// The content of the single record in an end-of-transaction marker (`EndTransactionMarker`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMarker {
     pub committed: bool,
-    /// The epoch of the transaction coordinator that decided.
+    /// The epoch of the transaction coordinator that decided the outcome.
     pub coordinator_epoch: i32,
 }
 
@@ -212,8 +213,8 @@ impl EndMarker {
         builder.build()
     }
 
-    /// The marker in a batch; `None` for a batch of data, for control batches of other kinds, and for what compaction
-    /// has left of one.
+    /// Reads the marker in a batch. Returns `None` for a data batch, for other kinds of control batch, and for a marker
+    /// batch that compaction has emptied.
     pub fn read(batch: &Bytes) -> Result<Option<EndMarker>, BatchError> {
         let header = BatchHeader::parse(batch)?;
         if !header.is_control() || header.records_count == 0 {
@@ -235,7 +236,7 @@ impl EndMarker {
     }
 }
 
-/// The end of a producer's transaction, as its coordinator has it written to a partition (WriteTxnMarkers).
+/// A transaction marker that the transaction coordinator asks a partition to write (WriteTxnMarkers).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionMarker {
     pub producer_id: ProducerId,

@@ -1,30 +1,30 @@
-//! The error of everything that reads a record batch.
+//! The error type for reading record batches.
 
 use std::fmt;
 
 use ottla_base::error::ErrorCode;
 
-/// Why bytes are not a batch we can read.
+/// The reason why a buffer cannot be read as a record batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BatchError {
-    /// Fewer bytes than a header, or than the header announces.
+    /// The buffer is shorter than a header, or shorter than the length that the header declares.
     Truncated,
     /// The length field is smaller than a header.
     Length(i32),
     /// A format other than v2.
     Magic(i8),
-    /// A codec without a meaning.
+    /// An unknown compression codec.
     Codec(i16),
-    /// A record that does not parse; says what is wrong with it.
+    /// A record cannot be parsed; the text gives the reason.
     Record(&'static str),
-    /// The codec refuses the block of records.
+    /// The codec rejected the block of records.
     Compression(String),
     /// The batch exceeds the caller's limit once decompressed or re-encoded.
     TooLarge,
 }
 
 impl BatchError {
-    /// What a producer is told.
+    /// The error code returned to the producer.
     pub fn code(&self) -> ErrorCode {
         match self {
             BatchError::Truncated | BatchError::Length(_) => ErrorCode::CorruptMessage,

@@ -1,7 +1,7 @@
-//! The header of a record batch as a value.
+//! The parsed header of a record batch.
 //!
 //! Invariants: a [`BatchHeader`] from [`BatchHeader::parse`] has a length of at least [`HEADER_BYTES`]; no arithmetic
-//! on its other fields can overflow, whatever they hold.
+//! on its other fields can overflow, whatever their values.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -31,8 +31,8 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads a header from the start of `bytes`. Checks lengths only: the magic is the caller's, and the records need
-    /// not be there yet.
+    /// Reads a header from the start of `bytes`. Checks only the lengths: the caller must check the magic byte, and the
+    /// records need not be present yet.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let head: &[u8; HEADER_BYTES] = bytes.first_chunk().ok_or(BatchError::Truncated)?;
         let header = BatchHeader {
@@ -56,7 +56,7 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// The whole batch, header included.
+    /// The size of the whole batch, including the header.
     pub fn size_bytes(&self) -> usize {
         LENGTH_OVERHEAD + self.batch_length.max(0) as usize
     }
@@ -71,18 +71,18 @@ impl BatchHeader {
         self.attributes & attributes::TRANSACTIONAL != 0
     }
 
-    /// True for end-of-transaction markers and their kin: nothing a user wrote.
+    /// True for end-of-transaction markers and other control batches, which contain no user data.
     pub fn is_control(&self) -> bool {
         self.attributes & attributes::CONTROL != 0
     }
 
-    /// True if the broker's append time stands for the time of every record (`LogAppendTime`).
+    /// True if the broker's append time is used as the timestamp of every record (`LogAppendTime`).
     pub fn timestamp_type_is_append(&self) -> bool {
         self.attributes & attributes::LOG_APPEND_TIME != 0
     }
 
-    /// The time from which on compaction may remove the tombstones or the marker in this batch; the base timestamp of
-    /// the batch holds it (`DefaultRecordBatch.deleteHorizonMs`).
+    /// The time from which compaction may remove the tombstones or the marker in this batch. It is stored in the
+    /// batch's base timestamp (`DefaultRecordBatch.deleteHorizonMs`).
     pub fn delete_horizon_ms(&self) -> Option<WallMillis> {
         (self.attributes & attributes::DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
@@ -101,7 +101,7 @@ impl BatchHeader {
         self.last_offset().saturating_add(1)
     }
 
-    /// The sequence of the last record; after `i32::MAX` comes 0. [`NO_SEQUENCE`] if the batch has none.
+    /// The sequence number of the last record, which wraps from `i32::MAX` to 0. [`NO_SEQUENCE`] if the batch has none.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return NO_SEQUENCE;
@@ -119,7 +119,7 @@ impl BatchHeader {
         }
     }
 
-    /// A whole batch of this header and `body`, with length and CRC made to fit.
+    /// Builds a whole batch from this header and `body`, computing the length and the CRC.
     pub(super) fn seal(&self, body: &[u8]) -> Bytes {
         let length = HEADER_BYTES - LENGTH_OVERHEAD + body.len();
         let length = i32::try_from(length).expect("a batch is far smaller than 2 GiB");

@@ -1,7 +1,8 @@
-//! CRC-32C of bytes whose parts are known by their own: joined, not computed again.
+//! Combines the known CRC-32C checksums of consecutive byte ranges without reading the bytes again.
 //!
-//! A checksum of A then B is that of A, moved past as many zero bits as B has, plus that of B (zlib's `crc32_combine`):
-//! polynomials over GF(2), with the coefficient of x^0 in the highest bit. Pure.
+//! The checksum of A followed by B is the checksum of A, shifted by as many zero bits as B has bits, plus the checksum
+//! of B (zlib's `crc32_combine`). The values are polynomials over GF(2), with the coefficient of x^0 in the highest
+//! bit. Pure.
 
 use super::constants::layout;
 
@@ -9,13 +10,14 @@ use super::constants::layout;
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// x^0.
 const ONE: u32 = 1 << 31;
-/// `POWERS[place][digit]` moves a checksum past `digit × 256^place` bytes.
+/// `POWERS[place][digit]` is the factor that shifts a checksum by `digit × 256^place` bytes.
 static POWERS: [[u32; 256]; size_of::<usize>()] = powers();
 
 /// `OVERFLOW[place][byte]` is that byte of a polynomial, times x^32.
 const OVERFLOW: &[[u32; 256]; 4] = &overflow();
 
-/// Multiplies as integers, every fourth bit at a time, so that no carry reaches the next bit that counts.
+/// Multiplies two polynomials using integer multiplication on every fourth bit at a time, so that no carry reaches the
+/// next significant bit.
 const fn product(one: u32, other: u32) -> u32 {
     const EVERY_FOURTH: u64 = 0x1111_1111_1111_1111;
     let mut wide = 0;
@@ -71,18 +73,18 @@ const fn powers() -> [[u32; 256]; size_of::<usize>()] {
     powers
 }
 
-/// The CRC-32C of many bytes: with the widest instructions that the processor has.
+/// Computes the CRC-32C of a large buffer, using the widest instructions that the processor supports.
 pub fn of(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// The checksum of two pieces of bytes, from that of the first, that of the second and the length of the second.
+/// Computes the checksum of two concatenated byte ranges from the checksum of each and the length of the second.
 pub fn joined(first: u32, second: u32, second_bytes: usize) -> u32 {
     let digits = second_bytes.to_le_bytes().into_iter().zip(&POWERS).filter(|(digit, _)| *digit != 0);
     digits.fold(first, |moved, (digit, powers)| product(powers[usize::from(digit)], moved)) ^ second
 }
 
-/// Continues the checksum `sum` over a batch whose own CRC is known to be right: its records are not read for it.
+/// Extends the checksum `sum` over a batch whose own CRC is known to be valid, without reading its records.
 pub fn continued_over_batch(sum: u32, batch: &[u8]) -> u32 {
     match batch.split_at_checked(layout::ATTRIBUTES) {
         Some((head, covered)) => {

@@ -1,9 +1,10 @@
-//! Compaction of one batch: which records stay, and the batch that holds them (Kafka's `Cleaner` and
-//! `MemoryRecords.filterTo`). Pure.
+//! Compaction of a single batch: selects the records to retain and builds the batch that holds them (Kafka's `Cleaner`
+//! and `MemoryRecords.filterTo`). Pure.
 //!
-//! Invariants: what stays keeps offset, timestamp, key, value and headers; a batch keeps its base offset, last offset,
-//! leader epoch, codec and producer, so that gaps never move a record and the last sequence of a producer survives. A
-//! batch that nothing is taken from stays as it is, unless its tombstones or its marker get their delete horizon now.
+//! Invariants: a retained record keeps its offset, timestamp, key, value and headers. A batch keeps its base offset,
+//! last offset, leader epoch, codec and producer, so that gaps never move a record and a producer's last sequence
+//! number survives. A batch that loses no record is unchanged, unless this pass sets the delete horizon of its
+//! tombstones or its marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,28 +16,28 @@ use super::stream::{self, KeyedRecord, RecordDeltas, RecordKey};
 use super::{NO_TIMESTAMP, attributes};
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 
-/// The clock of one pass.
+/// The time parameters of one compaction pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Horizon {
     pub now_ms: WallMillis,
-    /// `delete.retention.ms`: how long after their first pass tombstones and markers stay.
+    /// `delete.retention.ms`: how long tombstones and markers are retained after the first pass that sees them.
     pub delete_retention_ms: i64,
 }
 
-/// What a batch is, seen from the transactions around it.
+/// The classification of a batch with respect to transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BatchKind {
-    /// Data outside of transactions, or of a committed one.
+    /// Non-transactional data, or data of a committed transaction.
     Data,
-    /// Data of an aborted transaction: all of it goes.
+    /// Data of an aborted transaction, all of which is removed.
     AbortedData,
-    /// A marker that must stay, because data of its transaction is still there; or another control batch.
+    /// A marker that must be retained because data of its transaction still exists, or another kind of control batch.
     Marker,
-    /// A marker of a transaction of which no data is left: it goes when its delete horizon has passed.
+    /// A marker whose transaction has no data left. It is removed once its delete horizon has passed.
     SpentMarker,
 }
 
-/// What became of a batch.
+/// The result of cleaning a batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Cleaned {
     Unchanged,
@@ -44,8 +45,8 @@ pub enum Cleaned {
     Removed,
 }
 
-/// Cleans one batch. `is_last` says of a key and an offset whether no later record of the pass has the key; a batch of
-/// which nothing is left stays as a header if `keep_empty`.
+/// Cleans one batch. `is_last` takes a key and an offset, and returns true if no later record in the pass has that key.
+/// If `keep_empty` is set, a batch with no records left is retained as a header only.
 pub fn clean(
     batch: &Bytes,
     kind: BatchKind,
@@ -58,9 +59,10 @@ pub fn clean(
     let mut outlives = |record: &KeyedRecord<'_>| match record.key {
         _ if header.is_control() => true,
         RecordKey::Held(key) => !(record.value_is_null && expired) && is_last(key, record.offset),
-        // Cannot be produced to a compacted topic; left over from before it was one.
+        // A record without a key cannot be produced to a compacted topic, so it dates from before compaction was
+        // enabled.
         RecordKey::Null => false,
-        // It is compared with no other, so all its records stay, and the last one says what holds.
+        // Such a key is never compared, so all its records are retained, and the last one has the current value.
         RecordKey::TooLong => true,
     };
     let kept = match kind {
@@ -86,7 +88,7 @@ pub fn clean(
     rewritten(&header, batch, &kept, delete_horizon_ms).map(Cleaned::Rewritten)
 }
 
-/// The batch without the records that `is_erased` names by key and offset; `None` if it names none.
+/// Returns the batch without the records that `is_erased` matches by key and offset, or `None` if it matches none.
 pub(super) fn without(
     header: &BatchHeader,
     batch: &Bytes,
@@ -103,7 +105,7 @@ pub(super) fn without(
     }
 }
 
-/// Shows the key and offset of every record that has a key.
+/// Calls `visit` with the key and offset of every record that has a key.
 pub fn visit_keys(batch: &Bytes, visit: &mut dyn FnMut(&[u8], Offset)) -> Result<(), BatchError> {
     stream::visit_keyed(batch, &mut |record| {
         if let RecordKey::Held(key) = record.key {
@@ -112,12 +114,12 @@ pub fn visit_keys(batch: &Bytes, visit: &mut dyn FnMut(&[u8], Offset)) -> Result
     })
 }
 
-/// Which records of a batch stay: one bit each, in order.
+/// The retained records of a batch, as one bit per record, in order.
 struct Survivors {
     stays: Vec<u64>,
     count: i32,
     tombstones: bool,
-    /// Timestamps of the first of them and the largest of them.
+    /// The first and the largest timestamp of the retained records.
     first_ms: i64,
     largest_ms: i64,
 }
@@ -159,7 +161,7 @@ fn rewritten(
         let timestamp = header.record_timestamp(deltas.timestamp).wrapping_sub(base_timestamp);
         stays.next()?.then_some(RecordDeltas { timestamp, ..deltas })
     };
-    // The producer may have compressed harder than the codec's default does.
+    // The producer may have used a higher compression level than the codec's default.
     let encoder = Encoder::new(header.codec()?, None, DECODED_BYTES_MAX.max(4 * batch.len()));
     let body = stream::copy_records(header, batch, encoder, place)?;
     let bit = if delete_horizon_ms.is_some() { attributes::DELETE_HORIZON } else { 0 };
@@ -173,17 +175,17 @@ fn rewritten(
     Ok(header.seal(&body))
 }
 
-/// What stays of a batch without records (`DefaultRecordBatch.writeEmptyHeader`).
+/// Builds the header-only batch that remains when all records are removed (`DefaultRecordBatch.writeEmptyHeader`).
 fn emptied(header: &BatchHeader) -> Bytes {
     let kept = attributes::LOG_APPEND_TIME | attributes::TRANSACTIONAL | attributes::CONTROL;
     let attributes = header.attributes & kept;
     BatchHeader { attributes, base_timestamp: NO_TIMESTAMP, records_count: 0, ..*header }.seal(&[])
 }
 
-/// The aborted transactions that may have records in a run of batches.
+/// The aborted transactions that may have records in a sequence of batches.
 #[derive(Clone, Debug, Default)]
 pub struct AbortedRanges {
-    /// By producer and offset of the marker: where the transaction began.
+    /// The first offset of each transaction, keyed by producer and marker offset.
     aborted: BTreeMap<(ProducerId, Offset), Offset>,
 }
 
@@ -193,7 +195,7 @@ impl AbortedRanges {
         self.aborted.insert((producer, last), first);
     }
 
-    /// True if this batch belongs to one of them.
+    /// True if the batch belongs to one of the aborted transactions.
     pub fn has(&self, header: &BatchHeader) -> bool {
         let after = (header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX);
         let next = self.aborted.range(after).next();
@@ -201,10 +203,10 @@ impl AbortedRanges {
     }
 }
 
-/// The transactions of a pass over a log, from its start: tells each batch its [`BatchKind`].
+/// Tracks transactions during a pass from the start of a log, to determine each batch's [`BatchKind`].
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
-    /// Producers of whose current transaction data was seen in this pass.
+    /// The producers whose current transaction has had data in this pass.
     seen: BTreeSet<ProducerId>,
 }
 

@@ -1,5 +1,5 @@
-//! Which batches hold something for a consumer of committed records, once a fetch has named the transactions that were
-//! aborted. Pure.
+//! Selects the batches that a `read_committed` consumer sees, given the aborted transactions that a fetch returned.
+//! Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,19 +11,19 @@ use ottla_base::ids::{Offset, ProducerId};
 
 /// Picks out the committed batches from batches that are visited in log order.
 pub struct CommittedBatches {
-    /// Producer and first offset of those that are still to come; the next one is the last.
+    /// The producer and first offset of each aborted transaction not yet reached, sorted so that the next one is last.
     ahead: Vec<(ProducerId, Offset)>,
     open: BTreeSet<ProducerId>,
 }
 
 impl CommittedBatches {
-    /// Each is given by its producer and its first offset.
+    /// Creates a filter from the aborted transactions, each given by its producer and first offset.
     pub fn new(mut aborted: Vec<(ProducerId, Offset)>) -> CommittedBatches {
         aborted.sort_by_key(|(_, first)| Reverse(*first));
         CommittedBatches { ahead: aborted, open: BTreeSet::new() }
     }
 
-    /// True if the next batch has records that count: neither a marker nor what was aborted.
+    /// True if the next batch has visible records, that is, it is neither a control batch nor aborted.
     pub fn is_data(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<bool, BatchError> {
         while let Some((producer, _)) = self.ahead.pop_if(|(_, first)| *first <= header.last_offset()) {
             self.open.insert(producer);

@@ -1,8 +1,10 @@
-//! The four codecs of record batches: gzip, snappy, lz4 and zstd (KIP-110). The only file that names a codec crate.
+//! The four codecs of record batches: gzip, snappy, lz4 and zstd (KIP-110). This is the only file that uses a codec
+//! crate.
 //!
-//! Invariants: decoding is streamed and never trusts a length it reads; a decoder allocates at most a small multiple
-//! of the bytes it was given. What Java's decoders refuse is refused, because every consumer has to read what we store:
-//! linked LZ4 blocks, and wrong checksums of LZ4 blocks. What they ignore is ignored: bytes behind a gzip member.
+//! Invariants: decoding is streamed and never trusts a length that it reads; a decoder allocates at most a small
+//! multiple of its input size. Input that Java's decoders reject (linked LZ4 blocks, wrong LZ4 block checksums) is
+//! rejected, because every consumer must be able to read what we store. Input that they ignore (bytes after a gzip
+//! member) is ignored.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -18,7 +20,8 @@ use super::batch_error::BatchError;
 use super::constants::HEADER_BYTES;
 use super::long_snappy::LongSnappy;
 
-/// Most decoded bytes of one batch that are held at once. A larger batch is only ever read as a stream.
+/// The maximum decoded bytes of one batch that are held in memory at once. A larger batch is only ever read as a
+/// stream.
 pub const DECODED_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// A codec, with Kafka's number (`CompressionType.id`).
@@ -54,7 +57,7 @@ impl Codec {
     }
 }
 
-/// Decodes a block of records. More than `limit_bytes` decoded is [`BatchError::TooLarge`].
+/// Decodes a block of records. Fails with [`BatchError::TooLarge`] if the decoded size exceeds `limit_bytes`.
 pub fn decompress(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Bytes, BatchError> {
     let mut decoded = Vec::new();
     with_reader(codec, data, |reader| {
@@ -68,8 +71,8 @@ pub fn decompress(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Bytes
     Ok(decoded.into())
 }
 
-/// Encodes a block of records as Kafka's clients expect it. `level` is the codec's own (`compression.<codec>.level`);
-/// snappy knows none, `None` means the codec's default.
+/// Encodes a block of records as Kafka's clients expect it. `level` is specific to the codec
+/// (`compression.<codec>.level`), and `None` means the codec's default. Snappy has no levels.
 pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Result<Bytes, BatchError> {
     let encoded = match codec {
         // Knowing the size, zstd takes no more memory than the data needs.
@@ -86,10 +89,10 @@ pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Result<Bytes, 
 pub(super) struct Encoder {
     codec: Codec,
     level: Option<i32>,
-    /// More encoded bytes than this are [`BatchError::TooLarge`].
+    /// Encoding fails with [`BatchError::TooLarge`] if the output exceeds this size.
     bytes_max: usize,
     pending: Vec<u8>,
-    /// None as long as everything is pending.
+    /// `None` while all input is still in `pending`.
     packer: Option<Packer>,
 }
 
@@ -97,7 +100,7 @@ const PENDING_BYTES_MAX: usize = 1024 * 1024;
 
 impl Encoder {
     pub fn new(codec: Codec, level: Option<i32>, bytes_max: usize) -> Encoder {
-        // The length of a batch is an i32, and counts most of its header.
+        // A batch's length field is an i32, and includes most of the header.
         let bytes_max = bytes_max.min(i32::MAX as usize - HEADER_BYTES);
         Encoder { codec, level, bytes_max, pending: Vec::new(), packer: None }
     }
@@ -208,8 +211,8 @@ pub(super) fn with_reader<T>(
     }
 }
 
-/// Lends out a thread's scratch buffer, so that the hot path does not allocate per batch. A buffer that one large batch
-/// has blown up is not kept.
+/// Lends out a thread-local scratch buffer, so that the hot path does not allocate per batch. A buffer that has grown
+/// too large because of one large batch is not kept.
 pub(super) fn borrowed<T>(slot: &'static LocalKey<Cell<Vec<u8>>>, run: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     let mut buffer = slot.take();
     let result = run(&mut buffer);
@@ -224,7 +227,7 @@ const SCRATCH_KEPT_BYTES_MAX: usize = 1024 * 1024;
 thread_local! {
     /// The block being read by a [`BlockReader`].
     static BLOCK: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-    /// A zstd context: expensive to make, reset by each new decoder.
+    /// A zstd context. It is expensive to create, so each new decoder resets and reuses it.
     static ZSTD: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
@@ -248,11 +251,11 @@ fn gzip(level: Option<i32>) -> flate2::write::GzEncoder<Vec<u8>> {
     flate2::write::GzEncoder::new(Vec::new(), level)
 }
 
-/// Reads gzip members one after the other. Java's `GZIPInputStream` stops where no further member begins, whatever lies
-/// there.
+/// Reads consecutive gzip members. Like Java's `GZIPInputStream`, it stops where no further member begins and ignores
+/// any remaining bytes.
 struct GzipReader<'a>(flate2::bufread::GzDecoder<&'a [u8]>);
 
-/// What a member begins with: its magic, and deflate as the method.
+/// The first bytes of a gzip member: the magic number, and deflate as the compression method.
 const GZIP_MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 
 impl Read for GzipReader<'_> {
@@ -284,15 +287,15 @@ fn xerial_blocks(data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// A reader of `data` if that is one snappy block without a frame, and too long to be held.
+/// Returns a streaming reader if `data` is a single unframed snappy block that is too long to decode in memory.
 fn long_snappy(data: &[u8]) -> Option<LongSnappy<'_>> {
     let is_framed = data.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);
     let length = snap::raw::decompress_len(data).ok()?;
     (!is_framed && length > DECODED_BYTES_MAX).then(|| LongSnappy::new(data, length))
 }
 
-/// The level that Kafka's clients and brokers have when nothing is set. They encode it as the fast kind of LZ4; every
-/// other level is one of the high compression kind (`Lz4BlockOutputStream`).
+/// The default LZ4 level of Kafka's clients and brokers. They use the fast compressor for this level, and the
+/// high-compression one for every other level (`Lz4BlockOutputStream`).
 const LZ4_LEVEL_DEFAULT: i32 = 9;
 
 fn lz4() -> lz4_flex::frame::FrameEncoder<Vec<u8>> {
@@ -301,7 +304,8 @@ fn lz4() -> lz4_flex::frame::FrameEncoder<Vec<u8>> {
     FrameEncoder::with_frame_info(frame, Vec::new())
 }
 
-/// LZ4's library takes levels below 3 for the fast kind, and calls the lowest of the other kind 3.
+/// Creates a high-compression LZ4 encoder. The LZ4 library treats levels below 3 as the fast mode, so 3 is the lowest
+/// level used.
 fn lz4_high(level: i32) -> io::Result<lz4::Encoder<Vec<u8>>> {
     let level = u32::try_from(level.clamp(3, 12)).unwrap_or(3);
     lz4::EncoderBuilder::new()
@@ -321,15 +325,15 @@ enum Framing {
     Lz4 {
         block_bytes_max: usize,
         block_checksums: bool,
-        /// A checksum of everything follows the end mark. Kafka skips it, but it must be there.
+        /// A checksum of the whole content follows the end mark. Kafka does not verify it, but it must be present.
         content_checksum: bool,
     },
     /// The end mark has been read; what follows it is ignored, as Kafka does.
     Ended,
 }
 
-/// Reads snappy and lz4 block by block. Our own frame reader for lz4, because the crate's zeroes a buffer of the
-/// frame's largest block size per batch, and Go clients announce 4 MiB blocks for batches of a few KiB.
+/// Reads snappy and lz4 block by block. We have our own lz4 frame reader because the crate's reader zeroes a buffer of
+/// the frame's maximum block size for each batch, and Go clients declare 4 MiB blocks for batches of a few KiB.
 struct BlockReader<'a> {
     framing: Framing,
     rest: &'a [u8],
@@ -352,7 +356,7 @@ impl<'a> BlockReader<'a> {
         Ok(BlockReader { framing, rest, block, at: 0, filled: 0 })
     }
 
-    /// Decodes the next block; its size, or `None` at the end. A block may be empty.
+    /// Decodes the next block and returns its size, or `None` at the end. A block may be empty.
     fn next_block(&mut self) -> io::Result<Option<usize>> {
         match self.framing {
             Framing::Snappy => {
@@ -361,7 +365,7 @@ impl<'a> BlockReader<'a> {
                 self.unsnap(data).map(Some)
             }
             Framing::Xerial => {
-                // Streams may be concatenated: a header can stand wherever a block can.
+                // Streams may be concatenated, so a header can appear wherever a block can.
                 while self.rest.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]) {
                     take(&mut self.rest, XERIAL_HEADER.len())?;
                 }
@@ -408,7 +412,7 @@ impl<'a> BlockReader<'a> {
         Ok(snap::raw::Decoder::new().decompress(data, &mut self.block[..])?)
     }
 
-    /// LZ4 blocks do not tell their decoded size, so the buffer grows until the block fits.
+    /// Decodes an LZ4 block. LZ4 blocks do not store their decoded size, so the buffer grows until the block fits.
     fn unlz4(&mut self, data: &[u8], block_bytes_max: usize) -> io::Result<usize> {
         loop {
             let room = self.block.len().min(block_bytes_max);
@@ -480,8 +484,8 @@ fn lz4_framing(rest: &mut &[u8]) -> io::Result<Framing> {
     Ok(Framing::Lz4 { block_bytes_max, block_checksums, content_checksum })
 }
 
-/// A copy of an LZ4 frame with the right checksum in its header. Clients of format v0 computed it over the wrong bytes,
-/// so Kafka does not look at it there (KIP-57).
+/// Returns a copy of an LZ4 frame with a corrected header checksum. Clients that use message format v0 computed it over
+/// the wrong bytes, so Kafka ignores it for that format (KIP-57).
 pub(super) fn with_lz4_header_mended(frame: &[u8]) -> Vec<u8> {
     let mut mended = frame.to_vec();
     let has_size = frame.get(LZ4_MAGIC.len()).is_some_and(|flags| flags & 0b0000_1000 != 0);

@@ -2,7 +2,7 @@
 
 /// Bytes before the first record.
 pub const HEADER_BYTES: usize = 61;
-/// Bytes up to and including the length field, which that field does not count.
+/// The bytes up to and including the length field. The length field does not count them.
 pub(super) const LENGTH_OVERHEAD: usize = 12;
 /// The only format the broker stores and accepts.
 pub const MAGIC: i8 = 2;

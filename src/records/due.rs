@@ -1,4 +1,4 @@
-//! When a record of a delay topic is due, and which records such a topic accepts. Pure.
+//! Computes when a record in a delay topic is due, and validates the records produced to such a topic. Pure.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +13,8 @@ use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{printable, time_span};
 use ottla_base::timestamps::timestamp_text;
 
-/// The header with a record's due time, in decimal milliseconds since 1970. The last one counts.
+/// The header with a record's due time, in decimal milliseconds since 1970. If it is repeated, the last one takes
+/// effect.
 pub const DELIVER_AT: &str = "ottla.deliver.at";
 
 const DAY_MS: i64 = 86_400_000;

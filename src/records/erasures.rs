@@ -1,8 +1,9 @@
-//! Erasure in batches: which records jobs remove, and the batches without them. Pure.
+//! Applies erasure jobs to batches: selects the records that the jobs remove, and rebuilds the batches without them.
+//! Pure.
 //!
-//! Invariants: a batch never vanishes. It keeps base offset, last offset, leader epoch and producer, also with no
-//! record left, so offsets, sequences and transactions stay as they are. Control batches are never changed. Filtering
-//! twice gives what filtering once gives.
+//! Invariants: a batch is never removed. It keeps its base offset, last offset, leader epoch and producer even if no
+//! record is left, so offsets, sequence numbers and transactions are unaffected. Control batches are never changed.
+//! Filtering is idempotent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +15,16 @@ use super::batch::{BatchError, BatchHeader};
 use super::clean;
 use ottla_base::ids::{LeaderEpoch, Offset};
 
-/// What one job removes from one partition: the records with certain keys that it had when the job was given.
+/// What one erasure job removes from one partition: the records with the given keys that existed when the job started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Erasure {
     pub order: u32,
     pub salt: u128,
     /// The [`key_hash`] of each key, ascending.
     pub hashes: Arc<[u128]>,
-    /// The log end and the leader epoch at that time. It covers all records of earlier epochs, which a replica that
-    /// has diverged may have beyond `end`, and none of later epochs, which a new leader may write below `end`.
+    /// The log end offset and the leader epoch when the job started. The job covers all records of earlier epochs,
+    /// which a diverged replica may have beyond `end`, and none of later epochs, which a new leader may write below
+    /// `end`.
     pub end: Offset,
     pub epoch: LeaderEpoch,
 }
@@ -34,7 +36,8 @@ pub struct Erasures(Option<Arc<Vec<Erasure>>>);
 /// How many records were removed, by the id of the job.
 pub type RemovedRecords = BTreeMap<u32, u64>;
 
-/// What a job holds in place of a record key: the first 16 bytes of SHA-256 over the salt and the key.
+/// The hash that an erasure job stores instead of a record key: the first 16 bytes of SHA-256 over the salt and the
+/// key.
 pub fn key_hash(salt: u128, key: &[u8]) -> u128 {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(&salt.to_be_bytes());
@@ -74,13 +77,14 @@ impl Erasures {
         self.iter().map(|erasure| erasure.end).max().unwrap_or(0)
     }
 
-    /// True if the header of this batch allows that it holds an erased record.
+    /// True if, judging by its header, this batch may contain an erased record.
     pub fn may_change(&self, batch: &[u8]) -> bool {
         let is_reached = |header: BatchHeader| self.iter().any(|erasure| erasure.reaches(&header));
         !self.is_empty() && BatchHeader::parse(batch).map_or(true, is_reached)
     }
 
-    /// The batch without the erased records, which are counted in `removed`; `None` if it has none. It decompresses.
+    /// Returns the batch without the erased records, which are counted in `removed`, or `None` if it has no erased
+    /// records. Decompresses the batch.
     pub fn filter(&self, batch: &Bytes, removed: &mut RemovedRecords) -> Result<Option<Bytes>, BatchError> {
         let header = BatchHeader::parse(batch)?;
         if header.is_control() || header.records_count == 0 || !self.may_change(batch) {
@@ -92,7 +96,7 @@ impl Erasures {
         })
     }
 
-    /// Filters each of these batches in its place.
+    /// Filters each of these batches in place.
     pub fn filter_all(&self, batches: &mut [Bytes]) -> Result<RemovedRecords, BatchError> {
         let mut removed = RemovedRecords::new();
         for batch in batches.iter_mut().filter(|_| !self.is_empty()) {

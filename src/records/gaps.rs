@@ -1,4 +1,4 @@
-//! Offsets without records, as erasure, compaction and restores leave them, and what a consumer gets for them. Pure.
+//! Offset gaps left by erasure, compaction and restores, and how they are presented to consumers. Pure.
 //!
 //! A log keeps the header of a batch whose records were all removed. Several clients crash or stall on such empty
 //! batches, so a consumer gets only the batches with records. If there are none, it gets batches that only move its
@@ -18,22 +18,23 @@ use super::constants::{HEADER_BYTES, NO_SEQUENCE, NO_TIMESTAMP};
 use super::record;
 use ottla_base::ids::{Offset, ProducerId};
 
-/// The log start offset with which a consumer's Fetch request asks for the stored batches, including empty ones. Kafka
-/// reads that field only in the requests of followers.
+/// The log start offset that a consumer sets in a Fetch request to get the batches as stored, including empty ones.
+/// Kafka reads that field only in follower requests.
 pub const STORED_BATCHES: Offset = -2;
 
-/// The most offsets that one response skips, so that the last offset delta fits into 32 bits.
+/// The maximum number of offsets that one response skips, so that the last offset delta fits into 32 bits.
 const GAP_OFFSETS_MAX: Offset = 1 << 30;
 
-/// The most markers in one response of [`GapFormat::MarkersBeforeStart`].
+/// The maximum number of markers in one response with [`GapFormat::MarkersBeforeStart`].
 const MARKERS_MAX: i32 = 256;
 
-/// What moves a consumer past a gap when the response has no records. No format suits every client.
+/// How a response without records moves a consumer past a gap. No format suits every client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GapFormat {
     /// An empty batch at the last offset of the gap, as Kafka's compaction leaves it.
     EmptyBatch,
-    /// A commit marker of no producer at the last offset of the gap. KafkaJS advances only by the offsets of records.
+    /// A commit marker without a producer, at the last offset of the gap. KafkaJS advances only by the offsets of
+    /// records.
     MarkerAtEnd,
     /// Batches that span the gap, each with such a marker at the offset before it. After a response without a record,
     /// kafka-go rewinds to offset 1 and kafka-python 2.0 raises an exception; both deliver markers to the application
@@ -84,7 +85,7 @@ pub fn record_ranges(header: &BatchHeader, batch: &[u8]) -> Result<Vec<Range<Off
     Ok(ranges)
 }
 
-/// An empty batch of no producer, from the offset `from` to the end of the batch `last`.
+/// Builds an empty batch without a producer that spans from offset `from` to the end of the batch `last`.
 pub fn spanning(from: Offset, last: &BatchHeader) -> Bytes {
     let header = BatchHeader {
         base_offset: from,
@@ -100,8 +101,9 @@ pub fn spanning(from: Offset, last: &BatchHeader) -> Bytes {
     header.seal(&[])
 }
 
-/// Those of the `aborted` transactions that have records in `batches`, each with the first batch that has some. KafkaJS
-/// takes one entry from this list per record, so an entry without records would make it deliver aborted ones.
+/// Returns the `aborted` transactions that have records in `batches`, each with the offset of its first such batch.
+/// KafkaJS takes one entry from this list per record, so an entry without records would make it deliver aborted
+/// records.
 pub fn aborted_with_records(aborted: Vec<(ProducerId, Offset)>, batches: &[Bytes]) -> Vec<(ProducerId, Offset)> {
     let mut committed = CommittedBatches::new(aborted);
     let mut open = BTreeSet::new();

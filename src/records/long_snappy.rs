@@ -1,13 +1,14 @@
-//! A snappy block that is too long to be decoded at once. Clients in C and Go write a whole batch as one block.
+//! A streaming decoder for a snappy block that is too long to decode at once. C and Go clients write a whole batch as
+//! one block.
 //!
-//! Invariant: at most 2 × [`HISTORY_BYTES`] decoded bytes are held. A copy from further back than [`HISTORY_BYTES`] is
-//! refused; snappy's own encoder never reaches back more than 64 KiB.
+//! Invariant: at most 2 × [`HISTORY_BYTES`] decoded bytes are held. A back-reference further than [`HISTORY_BYTES`] is
+//! rejected; snappy's own encoder never refers back more than 64 KiB.
 
 use std::io::{self, Read};
 
-/// How far back a copy may reach.
+/// The maximum distance of a back-reference.
 const HISTORY_BYTES: usize = 8 << 20;
-/// Decoded at a time.
+/// The number of bytes decoded at a time.
 const STEP_BYTES: usize = 64 << 10;
 
 /// Reads the decoded bytes of one block.
@@ -16,7 +17,7 @@ pub(super) struct LongSnappy<'a> {
     rest: &'a [u8],
     /// The part of a literal that is not copied yet.
     literal: &'a [u8],
-    /// Bytes that the block has announced and that no element has accounted for yet.
+    /// The part of the block's declared length that no element has accounted for yet.
     missing: usize,
     /// The latest decoded bytes; those from `at` on are not read yet.
     decoded: Vec<u8>,
@@ -31,7 +32,7 @@ impl<'a> LongSnappy<'a> {
         LongSnappy { rest, literal: &[], missing: length, decoded: Vec::new(), at: 0 }
     }
 
-    /// Decodes some more, once everything was read; nothing at the end.
+    /// Decodes more bytes once all decoded bytes have been read. Decodes nothing at the end of the block.
     fn refill(&mut self) -> io::Result<()> {
         if self.decoded.len() + 3 * STEP_BYTES > 2 * HISTORY_BYTES {
             self.decoded.drain(..self.decoded.len() - HISTORY_BYTES);
@@ -51,7 +52,8 @@ impl<'a> LongSnappy<'a> {
         Ok(())
     }
 
-    /// Takes a literal or a copy. The two low bits of its first byte say which, and how wide a copy's distance is.
+    /// Reads one element: a literal or a copy. The two low bits of its first byte give its type, and the width of a
+    /// copy's distance.
     fn element(&mut self) -> io::Result<()> {
         let tag = self.number(1)?;
         let (length, distance) = match (tag & 3, tag >> 2) {
@@ -79,7 +81,7 @@ impl<'a> LongSnappy<'a> {
         Ok(())
     }
 
-    /// Takes a little-endian number.
+    /// Reads a little-endian number.
     fn number(&mut self, bytes: usize) -> io::Result<usize> {
         Ok(self.take(bytes)?.iter().rev().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }

@@ -1,11 +1,12 @@
-//! The message formats v0 and v1, which Kafka wrote before 0.11 and on demand until 2.8: read, and converted to v2.
+//! Reads message formats v0 and v1 and converts them to v2. Kafka wrote them before 0.11, and on demand until 2.8.
 //!
-//! A log is a run of entries: offset i64, length i32, message. A message: CRC-32 (not C) of the rest, magic, attributes
-//! i8, timestamp i64 (v1 only), key and value with lengths of i32 (-1 null). The value of a compressed message is a run
-//! of entries again, and its offset is that of the last of them; theirs are absolute in v0, and relative in v1.
+//! A log is a sequence of entries: offset i64, length i32, message. A message consists of a CRC-32 (not CRC-32C) of the
+//! rest, magic, attributes i8, timestamp i64 (v1 only), and a key and a value with i32 lengths (-1 for null). The value
+//! of a compressed message is itself a sequence of entries, and its offset is that of the last inner entry. Inner
+//! offsets are absolute in v0, and relative in v1.
 //!
 //! Invariants: one entry becomes one batch, with the same codec, offsets, timestamps, keys and values, and without a
-//! producer. Its bytes depend on the entry and the leader epoch alone. No entry is decoded to more than
+//! producer. The batch's bytes depend only on the entry and the leader epoch. No entry is decoded to more than
 //! [`DECODED_BYTES_MAX`].
 
 use bytes::{Bytes, BytesMut};
@@ -16,13 +17,14 @@ use super::constants::{LENGTH_OVERHEAD, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attrib
 use super::record::Fields;
 use ottla_base::ids::{LeaderEpoch, Offset};
 
-/// The whole entries of `log`, which may have any format, as batches of v2. A last entry that is cut off is dropped.
+/// Converts the complete entries of `log`, which may have any format, to v2 batches. A truncated last entry is dropped.
 ///
-/// Batches of v2 stay as they are, and their CRC is the caller's to check; if all are v2, nothing is copied. A
-/// converted entry gets the leader epoch of the batch before it, else `epoch_before`, or 0 if that is negative. So does
-/// a batch that has none.
+/// Batches that are already v2 are unchanged, and the caller must check their CRC; if all are v2, nothing is copied. A
+/// converted entry gets the leader epoch of the preceding batch. If there is none, it gets `epoch_before`, or 0 if that
+/// is negative. The same applies to a v2 batch without a leader epoch.
 pub fn upgrade(log: Bytes, epoch_before: LeaderEpoch) -> Result<Bytes, BatchError> {
-    // The smallest entry nearly triples. Beyond that, its writer may have compressed harder than the codec's default.
+    // The smallest entry nearly triples in size. In addition, its writer may have used a higher compression level than
+    // the codec's default.
     let bytes_max = log.len().saturating_mul(3).saturating_add(DECODED_BYTES_MAX);
     let mut epoch = epoch_before.max(0);
     let mut out = BytesMut::new();
@@ -33,7 +35,7 @@ pub fn upgrade(log: Bytes, epoch_before: LeaderEpoch) -> Result<Bytes, BatchErro
         if entry[layout::MAGIC] as i8 == MAGIC {
             let header = BatchHeader::parse(entry)?;
             if header.leader_epoch < 0 {
-                // The epoch lies before what the CRC covers.
+                // The CRC does not cover the leader epoch.
                 let before = read + layout::LEADER_EPOCH;
                 let after = read + layout::MAGIC;
                 out.extend_from_slice(&log[copied..before]);
@@ -59,7 +61,7 @@ pub fn upgrade(log: Bytes, epoch_before: LeaderEpoch) -> Result<Bytes, BatchErro
     Ok(out.freeze())
 }
 
-/// True if `entry` is exactly one entry of any format, and its CRC is right.
+/// True if `entry` is exactly one entry of any format, and its CRC is valid.
 pub fn check_entry(entry: &[u8]) -> bool {
     if !first_entry(entry).is_ok_and(|first| first.is_some_and(|first| first.len() == entry.len())) {
         return false;
@@ -71,7 +73,7 @@ pub fn check_entry(entry: &[u8]) -> bool {
     }
 }
 
-/// CRC, magic, attributes and two lengths: a message of v0 without key and value.
+/// The size of a v0 message without key and value: CRC, magic, attributes and two lengths.
 const MESSAGE_BYTES_MIN: usize = 14;
 const CUT_SHORT: BatchError = BatchError::Record("legacy message is truncated");
 const BAD_OFFSETS: BatchError = BatchError::Record("legacy message has invalid offsets");
@@ -88,7 +90,7 @@ struct OldMessage<'a> {
 }
 
 impl<'a> OldMessage<'a> {
-    /// Reads what [`first_entry`] gave, and checks its CRC.
+    /// Parses an entry returned by [`first_entry`], and checks its CRC.
     fn read(entry: &'a [u8]) -> Result<OldMessage<'a>, BatchError> {
         let mut rest = entry;
         let offset = i64::from_be_bytes(take(&mut rest)?);
@@ -124,7 +126,7 @@ impl<'a> OldMessage<'a> {
     }
 }
 
-/// The entry that `log` begins with, which is long enough to have a magic; `None` if it is not all there.
+/// Returns the first entry of `log`, which is long enough to have a magic byte, or `None` if it is incomplete.
 fn first_entry(log: &[u8]) -> Result<Option<&[u8]>, BatchError> {
     let Some(&[.., a, b, c, d]) = log.first_chunk::<LENGTH_OVERHEAD>() else { return Ok(None) };
     let length = i32::from_be_bytes([a, b, c, d]);
@@ -145,7 +147,7 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
     let mut rest = decoded.as_deref().unwrap_or(entry);
     let mut body = Encoder::new(outer.codec, None, usize::MAX);
     let mut record = BytesMut::new();
-    // The offset and timestamp of the first message, as it has them.
+    // The offset and timestamp of the first message, as stored in it.
     let mut first = None;
     let mut last_delta = -1;
     let mut max_timestamp = NO_TIMESTAMP;
@@ -189,7 +191,7 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
     Ok(header.seal(&body.finish()?))
 }
 
-/// How far `offset` is behind `base`, if a batch can say that.
+/// The delta from `base` to `offset`, if it fits into a batch's 32-bit offset delta.
 fn delta(base: Offset, offset: Offset) -> Option<i32> {
     i32::try_from(offset.checked_sub(base)?).ok()
 }
@@ -200,7 +202,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], BatchError> {
     Ok(*head)
 }
 
-/// A key or a value. As for Kafka, every negative length is null.
+/// Reads a key or a value. As in Kafka, every negative length means null.
 fn field<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     let Ok(length) = usize::try_from(i32::from_be_bytes(take(rest)?)) else { return Ok(None) };
     let (head, tail) = rest.split_at_checked(length).ok_or(CUT_SHORT)?;

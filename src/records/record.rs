@@ -1,8 +1,8 @@
-//! The records inside a batch: walking over them without allocating, reading them as values, finding them by timestamp.
+//! The records inside a batch: scanning them without allocating, decoding them into values, and searching by timestamp.
 //!
-//! Invariants: a walk visits exactly `records_count` records and fails if bytes are missing, left over, or disagree
-//! with a length. A walk over a compressed batch holds one window of decoded bytes, never the whole block. Nothing
-//! here panics on hostile bytes.
+//! Invariants: a scan visits exactly `records_count` records and fails if bytes are missing, left over, or inconsistent
+//! with a length. A scan of a compressed batch holds one window of decoded bytes, never the whole block. Nothing here
+//! panics on malicious input.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -46,7 +46,7 @@ impl Record {
         batch.record_timestamp(self.timestamp_delta)
     }
 
-    /// About the memory that the record takes.
+    /// The approximate memory usage of the record.
     pub fn held_bytes(&self) -> usize {
         let of = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().map(|header| size_of::<Header>() + header.key.len() + of(&header.value));
@@ -83,8 +83,8 @@ pub fn find_timestamp(batch: &[u8], target_ms: i64, from: Offset) -> Result<Opti
     Ok(found)
 }
 
-/// The first record with the largest timestamp of those at or after offset `from`: its offset and timestamp. `None` if
-/// there is none.
+/// Returns the offset and timestamp of the first record with the largest timestamp among those at or after offset
+/// `from`, or `None` if there is no such record.
 pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset, i64)>, BatchError> {
     let header = header_v2(batch)?;
     let mut largest: Option<(Offset, i64)> = None;
@@ -98,8 +98,8 @@ pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset
     Ok(largest)
 }
 
-/// Checks that every record parses, and that their offsets rise within those of the batch. Returns the offset delta of
-/// the first record that is out of order.
+/// Checks that every record parses, and that the offsets increase and lie within the batch's range. Returns the offset
+/// delta of the first record that is out of order.
 pub fn find_disorder(batch: &[u8]) -> Result<Option<i32>, BatchError> {
     let header = header_v2(batch)?;
     let mut before = -1;
@@ -115,7 +115,7 @@ pub fn find_disorder(batch: &[u8]) -> Result<Option<i32>, BatchError> {
     Ok(found)
 }
 
-/// Writes what stands before the key of a record that has `rest_bytes` from its key on.
+/// Writes the fields that precede a record's key. `rest_bytes` is the size of the record from its key onwards.
 pub(super) fn put_front(out: &mut BytesMut, timestamp_delta: i64, offset_delta: i64, rest_bytes: usize) {
     let front_bytes = 1 + varlong_bytes(timestamp_delta) + varlong_bytes(offset_delta);
     put_varlong(out, (front_bytes + rest_bytes) as i64);
@@ -124,13 +124,13 @@ pub(super) fn put_front(out: &mut BytesMut, timestamp_delta: i64, offset_delta: 
     put_varlong(out, offset_delta);
 }
 
-/// What a walk sees of a record without reading key, value and headers.
+/// The fields that a scan reads from a record, without reading its key, value and headers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Glance {
     pub offset_delta: i32,
     pub timestamp_delta: i64,
     pub key_is_null: bool,
-    /// Bytes of the record behind its length.
+    /// The size of the record after its length field.
     pub record_bytes: usize,
 }
 
@@ -141,9 +141,9 @@ impl Glance {
     }
 }
 
-/// Walks over the records of a batch until `visit` breaks off. Allocates nothing per record, and nothing per batch
-/// unless the codec does. That no bytes are left over is known only of a walk that was not broken off.
-/// A compressed batch of more than `decoded_bytes_max` is [`BatchError::TooLarge`].
+/// Scans the records of a batch until `visit` breaks. Allocates nothing per record, and nothing per batch unless the
+/// codec does. Trailing bytes are detected only if the scan runs to the end. Fails with [`BatchError::TooLarge`] if a
+/// compressed batch decodes to more than `decoded_bytes_max`.
 pub(super) fn scan(
     header: &BatchHeader,
     batch: &[u8],
@@ -225,7 +225,7 @@ fn glance(source: &mut impl Source) -> Result<Glance, BatchError> {
     Ok(Glance { offset_delta, timestamp_delta, key_is_null, record_bytes })
 }
 
-/// What stands before the key, and where the record must end.
+/// The fields that precede a record's key, and the position at which the record must end.
 pub(super) struct Front {
     end: u64,
     pub record_bytes: usize,
@@ -238,18 +238,18 @@ impl Front {
         if source.position() == self.end { Ok(()) } else { Err(BAD_RECORD_LENGTH) }
     }
 
-    /// How much of the record `source` has still to give.
+    /// The bytes of the record that remain to be read from `source`.
     pub fn rest_bytes(&self, source: &impl Source) -> Result<usize, BatchError> {
         self.end.checked_sub(source.position()).map(|bytes| bytes as usize).ok_or(BAD_RECORD_LENGTH)
     }
 
-    /// The record that has these bytes from its key on.
+    /// Completes the record from `rest`, its bytes from the key onwards.
     pub fn with_rest(self, rest: &Bytes) -> Result<Record, BatchError> {
         Slice { bytes: rest, at: 0 }.rest_of(&Front { end: rest.len() as u64, ..self }, rest)
     }
 }
 
-/// The number of headers that a record claims, of which `rest` has the bytes from its key on.
+/// The number of headers that a record declares. `rest` holds the record's bytes from the key onwards.
 pub(super) fn headers_in(rest: &[u8]) -> Result<usize, BatchError> {
     let mut source = Slice { bytes: rest, at: 0 };
     skip_field(&mut source)?;
@@ -333,11 +333,11 @@ fn varlong(source: &mut impl Source) -> Result<i64, BatchError> {
     Err(BAD_VARINT)
 }
 
-/// Where a walk takes its bytes from: a slice for uncompressed batches, a decoder for the others.
+/// The byte source of a scan: a slice for uncompressed batches, a decoder for compressed ones.
 pub(super) trait Source {
     fn byte(&mut self) -> Result<u8, BatchError>;
     fn skip(&mut self, count: usize) -> Result<(), BatchError>;
-    /// Bytes taken so far.
+    /// The number of bytes consumed so far.
     fn position(&self) -> u64;
     /// True if no byte is left.
     fn is_spent(&mut self) -> Result<bool, BatchError>;
@@ -368,7 +368,7 @@ impl Slice<'_> {
         }
     }
 
-    /// Reads the record here; `body` holds the same bytes as the slice.
+    /// Reads the record at the current position; `body` holds the same bytes as the slice.
     fn record(&mut self, body: &Bytes) -> Result<Record, BatchError> {
         let front = front(self)?;
         self.rest_of(&front, body)
@@ -530,7 +530,7 @@ impl Fields<'_> {
         }
     }
 
-    /// What the length of the record counts: everything after it.
+    /// The value of the record's length field: the size of everything after it.
     fn body_bytes(&self) -> usize {
         let headers: usize =
             self.headers.iter().map(|h| field_bytes(Some(&h.key)) + field_bytes(h.value.as_deref())).sum();

@@ -1,10 +1,11 @@
-//! Batches that are put back from a backup: each says at which offset it belongs, and is stored as it is. Pure.
+//! Batches restored from a backup. Each carries its own base offset, and is stored unchanged. Pure.
 //!
-//! As after compaction, a batch may span more offsets than it has records, or have none. So a log with gaps, or one
-//! that starts above 0, is written without an offset that no batch covers.
+//! As after compaction, a batch may span more offsets than it has records, or have no records. A log that has gaps, or
+//! starts above 0, can therefore be written so that every offset is covered by a batch.
 //!
-//! Invariants: a restored batch has no producer, belongs to no transaction and is no marker. It travels with the
-//! complement of its base offset, which is negative: a broker that does not know such batches refuses it.
+//! Invariants: a restored batch has no producer, belongs to no transaction and is not a marker. It is sent with the
+//! bitwise complement of its base offset, which is negative, so a broker that does not support restored batches rejects
+//! it.
 
 use std::ops::ControlFlow;
 
@@ -14,13 +15,13 @@ use super::batch::{BatchError, BatchHeader, batches, crc_matches};
 use super::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, record};
 use ottla_base::ids::Offset;
 
-/// The client id under which Produce takes restored batches.
+/// The client ID with which Produce accepts restored batches.
 pub const CLIENT_ID: &str = "__ottla_restore";
 
-/// Most offsets that one batch spans.
+/// The maximum number of offsets that one batch spans.
 const SPAN_MAX: Offset = 1 << 30;
 
-/// The largest base offset: it leaves room for all that is ever appended.
+/// The largest base offset, which leaves enough offsets for all future appends.
 const BASE_OFFSET_MAX: Offset = Offset::MAX / 2;
 
 const KEPT_ATTRIBUTES: i16 = attributes::CODEC | attributes::LOG_APPEND_TIME | attributes::DELETE_HORIZON;
@@ -34,7 +35,7 @@ pub struct RestoredBatch {
 }
 
 impl RestoredBatch {
-    /// A whole stored batch, which also spans the offsets behind it towards `until`.
+    /// Converts a whole stored batch, and extends its offset range towards `until`.
     pub fn of(stored: &BatchHeader, batch: &[u8], until: Offset) -> RestoredBatch {
         let span = until.saturating_sub(stored.base_offset).min(SPAN_MAX) as i32;
         let header = BatchHeader {
@@ -52,7 +53,7 @@ impl RestoredBatch {
         RestoredBatch { header: BatchHeader { base_offset: stored.base_offset, ..header }, bytes }
     }
 
-    /// A batch without records, from `base_offset` towards `until`.
+    /// Builds a batch without records, whose offset range extends from `base_offset` towards `until`.
     pub fn empty(base_offset: Offset, until: Offset) -> RestoredBatch {
         let header = BatchHeader {
             base_offset,
@@ -63,7 +64,8 @@ impl RestoredBatch {
             attributes: 0,
             last_offset_delta: 0,
             base_timestamp: NO_TIMESTAMP,
-            // Without a timestamp it would age from its arrival, and keep the records behind it from expiring.
+            // Without a timestamp, the batch would age from its arrival time and keep the records after it from
+            // expiring.
             max_timestamp: 0,
             producer_id: -1,
             producer_epoch: -1,
@@ -103,7 +105,7 @@ fn check_header(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// Every record parses, and their offsets rise within those of the batch.
+/// Checks that every record parses, and that the offsets increase and lie within the batch's range.
 fn check_records(header: &BatchHeader, bytes: &[u8], decoded_bytes_max: usize) -> Result<(), BatchError> {
     let mut before = -1;
     let mut in_order = true;

@@ -1,8 +1,8 @@
-//! The records of a batch of any size, one after the other, for readers that need more than a glance: compaction,
-//! recompression, loading, and tools.
+//! Streams the records of a batch of any size, for readers that need their content: compaction, recompression, loading,
+//! and tools.
 //!
-//! Invariant: besides one window of decoded bytes, only the one key or record that the caller is shown is held, and
-//! memory is taken for bytes that are there, never for a length that claims them.
+//! Invariant: besides one window of decoded bytes, only the key or record being passed to the caller is held. Memory is
+//! allocated only for bytes that are actually present, never based on a declared length.
 
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -18,7 +18,7 @@ use ottla_base::ids::Offset;
 #[derive(Clone, Debug)]
 pub struct RecordChoice {
     pub offsets: RangeInclusive<Offset>,
-    /// Records that are larger are passed over.
+    /// Larger records are skipped.
     pub record_bytes_max: usize,
 }
 
@@ -29,7 +29,7 @@ impl RecordChoice {
     }
 }
 
-/// Shows the chosen records to `visit` until that breaks off; returns what it broke off with.
+/// Calls `visit` for each selected record until it breaks, and returns the break value.
 pub fn visit_records<T>(
     batch: &[u8],
     choice: &RecordChoice,
@@ -38,8 +38,8 @@ pub fn visit_records<T>(
     visit_bounded(batch, choice, usize::MAX, |record| record.map_or(ControlFlow::Continue(()), &mut visit))
 }
 
-/// As [`visit_records`], for a reader that must miss no record: of one that is too large, or has more than
-/// `headers_max` headers, `visit` is shown the offset as an error.
+/// Like [`visit_records`], for a reader that must not miss any record. If a record is too large, or has more than
+/// `headers_max` headers, `visit` receives its offset as an error.
 pub fn visit_bounded<T>(
     batch: &[u8],
     choice: &RecordChoice,
@@ -89,7 +89,7 @@ pub(super) struct KeyedRecord<'a> {
     pub value_is_null: bool,
 }
 
-/// Shows every record of a batch to `visit`.
+/// Calls `visit` for every record of a batch.
 pub(super) fn visit_keyed(batch: &[u8], visit: &mut dyn FnMut(KeyedRecord<'_>)) -> Result<(), BatchError> {
     let header = record::header_v2(batch)?;
     record::streamed(&header, batch, usize::MAX, |mut source| {
@@ -115,14 +115,15 @@ pub(super) fn visit_keyed(batch: &[u8], visit: &mut dyn FnMut(KeyedRecord<'_>)) 
     })
 }
 
-/// Where a record stands in its batch.
+/// A record's offset and timestamp, relative to its batch.
 #[derive(Clone, Copy)]
 pub(super) struct RecordDeltas {
     pub offset: i32,
     pub timestamp: i64,
 }
 
-/// Encodes a block of the records to which `place` gives new deltas. From its key on, a record stays as it is.
+/// Encodes a block of the records for which `place` returns new deltas. Each record is copied unchanged from its key
+/// onwards.
 pub(super) fn copy_records(
     header: &BatchHeader,
     batch: &[u8],

@@ -1,4 +1,4 @@
-//! What a response needs to know about consecutive batches that it does not hold. Pure.
+//! A summary of consecutive batches, for a response that does not hold them in memory. Pure.
 
 use super::batch_header::BatchHeader;
 use ottla_base::ids::{LeaderEpoch, Offset};
@@ -13,13 +13,13 @@ pub struct BatchSummary {
     pub next_offset: Offset,
     pub leader_epoch: LeaderEpoch,
     pub bytes: u32,
-    /// The records, without transaction markers.
+    /// The number of records, excluding transaction markers.
     pub records: u64,
     fingerprint: u64,
 }
 
 impl BatchSummary {
-    /// `summary` continued with the next batch.
+    /// Extends `summary` with the next batch.
     pub fn with(summary: Option<BatchSummary>, header: &BatchHeader) -> BatchSummary {
         /// The multiplier of the 64-bit FNV hash.
         const PRIME: u64 = 0x100_0000_01b3;

@@ -1,9 +1,9 @@
-//! What the leader checks before a produced batch may enter a log (Kafka's `ProduceRequest` and `LogValidator`).
+//! The checks that the leader runs before it appends a produced batch (Kafka's `ProduceRequest` and `LogValidator`).
 //!
 //! Invariants: a batch that passes [`check_produced`] parses to its last byte, has as many records as its header
-//! says, and is no control batch. What follows it, less than a whole batch, is ignored and never stored. Nothing is
-//! changed here but in [`conform`], and nothing is kept: a refused batch leaves no trace. Checks stand in Kafka's
-//! order, because a batch may break several rules and tools show the first.
+//! declares, and is not a control batch. Trailing bytes that are less than a whole batch are ignored and never stored.
+//! Only [`conform`] changes a batch, and no state is kept: a rejected batch leaves no trace. The checks run in Kafka's
+//! order, because a batch may break several rules and tools show the first error.
 
 use std::ops::ControlFlow;
 
@@ -16,19 +16,19 @@ use super::record::{self, Glance};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 
-/// The fewest bytes of a message of magic 0 behind its size (`LegacyRecord.RECORD_OVERHEAD_V0`).
+/// The minimum size of a magic 0 message after its size field (`LegacyRecord.RECORD_OVERHEAD_V0`).
 const OLD_MESSAGE_BYTES_MIN: usize = 14;
 
-/// The topic's rules for what is produced to one of its partitions, and the time.
+/// The topic settings that apply to a batch produced to one of its partitions, and the current time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProduceRules<'a> {
-    /// The topic and the partition, as messages name them.
+    /// The topic and the partition, for error messages.
     pub place: (&'a str, PartitionIndex),
-    /// `max.message.bytes`: of a whole compressed batch with its header.
+    /// `max.message.bytes`: the limit for a whole compressed batch, including its header.
     pub max_message_bytes: i32,
-    /// `max.decompressed.message.bytes`: of one record in a compressed batch.
+    /// `max.decompressed.message.bytes`: the limit for one record in a compressed batch.
     pub max_record_bytes: i32,
-    /// `ottla.max.decompressed.batch.bytes`: of all records in a compressed batch.
+    /// `ottla.max.decompressed.batch.bytes`: the limit for all records in a compressed batch.
     pub max_decoded_bytes: usize,
     /// `segment.bytes`.
     pub segment_bytes: i32,
@@ -45,7 +45,7 @@ pub struct ProduceRules<'a> {
     pub compression: Option<Compression>,
 }
 
-/// The codec a topic asks for.
+/// The compression configured for a topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compression {
     pub codec: Codec,
@@ -53,38 +53,38 @@ pub struct Compression {
     pub level: Option<i32>,
 }
 
-/// A batch that may be appended, with what has to be done to it first.
+/// A validated batch, and the changes that it needs before it is appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Checked {
     pub header: BatchHeader,
-    /// What the max timestamp of the stored batch is: the largest of its records, or now with LogAppendTime.
+    /// The max timestamp of the stored batch: the largest record timestamp, or the current time with LogAppendTime.
     pub max_timestamp: i64,
-    /// What [`batch::stamp`] has to do to make that true.
+    /// What [`batch::stamp`] must do so that the batch has `max_timestamp`.
     pub timestamps: Timestamps,
     /// The codec to re-encode the batch with, if it cannot be stored as sent; [`conform`] does it.
     pub rebuild: Option<Codec>,
 }
 
 impl Checked {
-    /// A batch that is stored as it is: what the broker itself has built.
+    /// Describes a batch that the broker built itself, which is stored unchanged.
     pub fn as_is(header: BatchHeader) -> Checked {
         Checked { header, max_timestamp: header.max_timestamp, timestamps: Timestamps::Keep, rebuild: None }
     }
 }
 
-/// Why a batch was refused, as the produce response tells it.
+/// Why a batch was rejected, as reported in the Produce response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProduceRefused {
     pub code: ErrorCode,
-    /// Kafka's text for the client if records are at fault, else a reason for the log: clients have a text of their own
-    /// for the code.
+    /// Kafka's error message for the client if individual records are invalid. Otherwise a reason to log, since clients
+    /// have their own text for the error code.
     pub message: String,
-    /// The records at fault by index in the batch (KIP-467); at most [`RECORD_ERRORS_MAX`]. Empty if it is the whole
-    /// batch.
+    /// The invalid records, by index in the batch (KIP-467); at most [`RECORD_ERRORS_MAX`]. Empty if the error concerns
+    /// the whole batch.
     pub records: Vec<(i32, Option<String>)>,
 }
 
-/// Record errors reported for one batch. Clients fail the other records of the batch just the same.
+/// The maximum number of record errors reported for one batch. Clients fail the batch's other records anyway.
 pub const RECORD_ERRORS_MAX: usize = 1000;
 
 impl ProduceRefused {
@@ -103,8 +103,8 @@ impl From<BatchError> for ProduceRefused {
     }
 }
 
-/// Checks the records of one partition in a produce request. Compressed batches are decoded as a stream, as Kafka
-/// does, so that no consumer meets a batch it cannot read.
+/// Checks the records of one partition in a Produce request. Compressed batches are decoded as a stream, as in Kafka,
+/// so that no consumer receives a batch that it cannot read.
 pub fn check_produced(batch: &[u8], rules: &ProduceRules<'_>) -> Result<Checked, ProduceRefused> {
     let header = only_batch(batch)?;
     let batch = &batch[..header.size_bytes()];
@@ -128,8 +128,8 @@ pub fn check_produced(batch: &[u8], rules: &ProduceRules<'_>) -> Result<Checked,
     Ok(Checked { header, max_timestamp, timestamps, rebuild })
 }
 
-/// Re-encodes a checked batch if its topic wants another codec or its offset deltas were not 0, 1, 2…; otherwise
-/// gives it back untouched, without what follows it. The size limits hold for the result.
+/// Re-encodes a validated batch if its topic requires another codec or its offset deltas were not 0, 1, 2…; otherwise
+/// returns it unchanged, without any trailing bytes. The size limits apply to the result.
 pub fn conform(
     mut batch: Bytes,
     checked: Checked,
@@ -148,7 +148,8 @@ pub fn conform(
     Ok((rebuilt, Checked { header, rebuild: None, ..checked }))
 }
 
-/// Exactly one batch, of magic 2; an incomplete one behind it does not count.
+/// Checks that there is exactly one batch, with magic 2, and returns its header. An incomplete batch after it is
+/// ignored.
 fn only_batch(records: &[u8]) -> Result<BatchHeader, ProduceRefused> {
     let batch = next_batch(records)?.ok_or_else(no_batch)?;
     if batch[layout::MAGIC] as i8 != MAGIC {
@@ -162,8 +163,8 @@ fn only_batch(records: &[u8]) -> Result<BatchHeader, ProduceRefused> {
     Ok(BatchHeader::parse(batch)?)
 }
 
-/// The first batch of any format, or message of an old one; `None` if the bytes end before it does (Kafka's
-/// `ByteBufferLogInputStream`). Size and magic lie at the same place in every format.
+/// Returns the first batch of any format, or the first legacy message; `None` if it is incomplete (Kafka's
+/// `ByteBufferLogInputStream`). The size and the magic byte have the same position in every format.
 fn next_batch(records: &[u8]) -> Result<Option<&[u8]>, ProduceRefused> {
     let corrupt = |message: String| ProduceRefused::new(ErrorCode::CorruptMessage, message);
     let size = records.get(layout::BATCH_LENGTH..).and_then(<[u8]>::first_chunk);
@@ -183,7 +184,7 @@ fn no_batch() -> ProduceRefused {
     ProduceRefused::invalid("Produce requests must have at least one record batch per partition")
 }
 
-/// Base offset, size and CRC.
+/// Checks the base offset, the size and the CRC.
 fn check_place_and_bytes(header: &BatchHeader, batch: &[u8], rules: &ProduceRules<'_>) -> Result<(), ProduceRefused> {
     if header.base_offset != 0 {
         let found = header.base_offset;
@@ -199,7 +200,7 @@ fn check_place_and_bytes(header: &BatchHeader, batch: &[u8], rules: &ProduceRule
     Ok(())
 }
 
-/// Holds for the batch as sent, and again once it is re-encoded.
+/// Checks `max.message.bytes`, which applies to the batch as sent, and again after it is re-encoded.
 fn check_message_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(), ProduceRefused> {
     let most = rules.max_message_bytes;
     if exceeds(batch_bytes, most) {
@@ -212,7 +213,7 @@ fn check_message_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(
     Ok(())
 }
 
-/// Holds for what is stored.
+/// Checks `segment.bytes`, which applies to the batch as stored.
 fn check_segment_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(), ProduceRefused> {
     let most = rules.segment_bytes;
     if exceeds(batch_bytes, most) {
@@ -229,7 +230,8 @@ fn exceeds(bytes: usize, most: i32) -> bool {
     usize::try_from(most).is_ok_and(|most| bytes > most)
 }
 
-/// Counts that agree, no control batch, and a sequence where there is a producer.
+/// Checks that the record count matches the offset range, that this is not a control batch, and that a batch with a
+/// producer ID has a sequence number.
 fn check_header(header: &BatchHeader) -> Result<(), ProduceRefused> {
     let count = header.records_count;
     let last = header.last_offset_delta;
@@ -255,7 +257,7 @@ fn check_header(header: &BatchHeader) -> Result<(), ProduceRefused> {
     Ok(())
 }
 
-/// Keys, timestamps and offset deltas, in one walk over all records.
+/// Checks keys, timestamps and offset deltas in one pass over all records.
 fn walk_records(header: &BatchHeader, batch: &[u8], rules: &ProduceRules<'_>) -> Result<RecordWalk, ProduceRefused> {
     let mut walk = RecordWalk {
         max_timestamp: NO_TIMESTAMP,
@@ -295,7 +297,7 @@ struct RecordWalk {
     latest: i64,
     faults_count: usize,
     faults: Vec<(i32, Option<String>)>,
-    /// 32 as soon as one record's timestamp is at fault.
+    /// `InvalidTimestamp` (32) as soon as one record has an invalid timestamp.
     code: ErrorCode,
 }
 
@@ -341,7 +343,7 @@ impl RecordWalk {
         }
     }
 
-    /// One record at fault refuses the whole batch.
+    /// Rejects the whole batch if any record is invalid.
     fn verdict(self) -> Result<RecordWalk, ProduceRefused> {
         if self.faults_count == 0 {
             return Ok(self);

@@ -1,10 +1,10 @@
-//! Kafka's errors with the codes that Confluent's proxy gives them. Pure.
+//! Maps Kafka errors to the error codes of Confluent's REST Proxy. Pure.
 
 use ottla_base::error::ErrorCode;
 use ottla_client::{ClientError, is_retriable};
 use ottla_web::WebError;
 
-/// The answer to a request whose call failed. What the caller did wrong is a 4xx; 50003 may be tried again.
+/// The HTTP error for a failed Kafka call. Mistakes by the caller map to 4xx, and 50003 is retriable.
 pub(crate) fn kafka_error(error: ClientError) -> WebError {
     let code = match error.code() {
         ErrorCode::TopicAuthorizationFailed

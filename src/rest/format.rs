@@ -1,4 +1,4 @@
-//! How keys and values stand in the JSON of version 2, and the media types that say so. Pure.
+//! How keys and values are embedded in the JSON of API v2, and the corresponding media types. Pure.
 
 use ottla_schemas::SchemaType;
 
@@ -10,7 +10,7 @@ pub(crate) enum EmbeddedFormat {
     /// Any bytes, in base64.
     Binary,
     Json,
-    /// JSON that a schema of the registry encodes.
+    /// JSON that is encoded with a schema from the registry.
     Schema(SchemaType),
 }
 

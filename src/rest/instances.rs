@@ -1,8 +1,8 @@
-//! The consumer instances of version 2 on this node.
+//! The v2 consumer instances on this node.
 //!
-//! Invariants: an instance exists only for the principal that made it, and serves one request at a time. It ends when
-//! it has been idle for the timeout, never during a request. All instances share one pool of memory for the records
-//! that they have fetched ahead and for answers; only the few reads that are at work hold more.
+//! Invariants: an instance is visible only to the principal that created it, and serves one request at a time. It
+//! expires when it has been idle for the timeout, never during a request. All instances share one memory pool for
+//! prefetched records and for responses; only the few reads that are actively being processed hold additional memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,24 +22,25 @@ use ottla_web::{Caller, WebError};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// An instance outlasts its login by so long without a request, so that its client can come back with a new token.
+/// How long an idle instance survives after its authentication has expired, so that its client can return with a new
+/// token.
 const LOGIN_GRACE: Duration = Duration::from_secs(10);
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_BYTES_MAX: usize = 256 << 20;
-/// One more read may be at work for so much of that memory.
+/// The memory pool's size divided by this value is the number of reads that may be active at once.
 const WORK_BYTES: usize = 8 << 20;
 
 /// The limits of consumer instances.
 #[derive(Clone, Debug)]
 pub struct RestSettings {
-    /// An instance ends after so long without a request.
+    /// An instance expires after this long without a request.
     pub instance_timeout: Duration,
-    /// The longest wait of a read, unless its instance names another.
+    /// The maximum time that a read waits, unless its instance overrides it.
     pub request_timeout: Duration,
     pub instances_max: usize,
-    /// Most bytes of keys and values that a read returns.
+    /// The maximum total size of the keys and values that a read returns.
     pub response_bytes_max: usize,
-    /// The default isolation level is `read_committed`.
+    /// True if the default isolation level is `read_committed`.
     pub reads_committed: bool,
     /// `ottla.rest.url`.
     pub url: Option<String>,
@@ -50,7 +51,7 @@ pub(crate) struct RestInstances {
     pub(crate) settings: RestSettings,
     /// One permit for each byte.
     pub(crate) memory: Arc<Semaphore>,
-    /// One permit for each read that turns records into JSON, or whose answer has no room in `memory`.
+    /// One permit for each read that is converting records to JSON, or whose response does not fit into `memory`.
     pub(crate) at_work: FairPool,
     /// One for each instance.
     slots: FairPool,
@@ -65,11 +66,11 @@ pub(crate) struct InstanceKey {
     pub name: String,
 }
 
-/// How an instance answers reads.
+/// The settings that control how an instance responds to reads.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadHabits {
     pub format: EmbeddedFormat,
-    /// `fetch.min.bytes`: a read ends early with more than this. `None`: it waits for its whole timeout.
+    /// `fetch.min.bytes`: a read returns early once it has more than this. With `None`, it waits for its whole timeout.
     pub bytes_min: Option<usize>,
     /// `consumer.request.timeout.ms`.
     pub timeout: Duration,
@@ -81,13 +82,13 @@ pub(crate) struct RestInstance {
     pub subscription_memory: Mutex<Option<FairPermit>>,
     consumer: Arc<tokio::sync::Mutex<GroupConsumer>>,
     used_at: Mutex<Instant>,
-    /// Of the last request.
+    /// The caller of the most recent request.
     caller: Mutex<Caller>,
     has_ended: watch::Sender<bool>,
     slot: Mutex<FairPermit>,
 }
 
-/// The consumer of an instance, for one request.
+/// Exclusive access to an instance's consumer for one request.
 pub(crate) struct InstanceTurn {
     pub consumer: OwnedMutexGuard<GroupConsumer>,
     instance: Arc<RestInstance>,
@@ -97,7 +98,7 @@ pub(crate) struct InstanceTurn {
 #[derive(Default)]
 struct InstanceTable {
     instances: BTreeMap<InstanceKey, Arc<RestInstance>>,
-    /// A task looks for idle instances, as long as there are any.
+    /// True while a task is checking for idle instances. The task runs as long as any instance exists.
     is_swept: bool,
     has_stopped: bool,
 }
@@ -117,7 +118,7 @@ impl RestInstances {
         self.table.lock().instances.len()
     }
 
-    /// Ends all instances, and takes no new ones.
+    /// Closes all instances and rejects new ones.
     pub(crate) async fn stop(&self) {
         let instances = {
             let mut table = self.table.lock();
@@ -178,7 +179,7 @@ impl RestInstances {
         Ok(Arc::clone(instance))
     }
 
-    /// Returns when the instance has left its group. It does so also if the caller stops waiting.
+    /// Removes an instance and waits until it has left its group. It leaves the group even if the caller stops waiting.
     pub(crate) async fn remove(&self, key: &InstanceKey) -> Result<(), WebError> {
         let instance = self.table.lock().instances.remove(key).ok_or_else(not_found)?;
         _ = self.env.spawn(instance.end()).await;
@@ -187,7 +188,7 @@ impl RestInstances {
 }
 
 impl RestInstance {
-    /// Waits for the requests that came earlier.
+    /// Acquires the consumer, after waiting for earlier requests to finish.
     pub async fn turn(self: &Arc<Self>, env: &Env) -> Result<InstanceTurn, WebError> {
         let consumer = Arc::clone(&self.consumer).lock_owned().await;
         if *self.has_ended.borrow() {
@@ -196,7 +197,7 @@ impl RestInstance {
         Ok(InstanceTurn { consumer, instance: Arc::clone(self), env: env.clone() })
     }
 
-    /// Returns when the instance is told to end, with the error for a read that this cuts short.
+    /// Completes when the instance starts closing, and returns the error for a read that this interrupts.
     pub async fn ended(&self) -> WebError {
         _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
         not_found()

@@ -1,10 +1,10 @@
-//! The idempotent producers that are kept between requests.
+//! A pool of idempotent producers that are reused across requests.
 //!
-//! A client has one request at a time on its way to another broker, so a producer gets a client of its own while there
-//! are few: else the requests of a caller would wait for each other's replication.
+//! A client has only one request in flight to another broker at a time, so each producer gets a dedicated client, up to
+//! a limit. Otherwise a caller's requests would wait for each other's replication.
 //!
-//! Invariants: a producer serves one call at a time, and one principal at one address for ever. It comes back also from
-//! a call that is dropped, so that the throttle time of its client holds.
+//! Invariants: a producer serves one call at a time, and is permanently bound to one principal at one address. It
+//! returns to the pool even if the call is dropped, so that its client's throttle time still applies.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use tokio::time::Instant;
 use ottla_client::{KafkaClient, ProducerNumbering};
 use ottla_web::Caller;
 
-/// Of all callers together.
+/// The maximum number of idle producers, across all callers.
 const IDLE_MAX: usize = 1024;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Each may have a connection to every other broker.
+/// The maximum number of dedicated clients. Each may have a connection to every other broker.
 const OWN_CLIENTS_MAX: usize = 128;
 
 pub(crate) struct ProducerPool {
-    /// With the time of their return; the latest is at the back.
+    /// The idle producers, each with the time it was returned. The most recent is at the back.
     idle: Mutex<VecDeque<(Instant, ProducerClients, ProducerNumbering)>>,
     own_clients: Arc<Semaphore>,
 }
 
-/// A producer for one call.
+/// A producer that is borrowed from the pool for one call.
 pub(crate) struct LentProducer<'a> {
     pub numbering: ProducerNumbering,
     clients: ProducerClients,
@@ -38,7 +38,7 @@ pub(crate) struct LentProducer<'a> {
 
 #[derive(Clone)]
 struct ProducerClients {
-    /// The caller's, by which the caller is recognised.
+    /// The caller's shared client, which identifies the caller.
     shared: KafkaClient,
     own: Option<Arc<(KafkaClient, OwnedSemaphorePermit)>>,
 }

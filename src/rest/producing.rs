@@ -1,10 +1,10 @@
-//! Producing many records to one topic, with an outcome for each.
+//! Produces many records to one topic, with an outcome for each.
 //!
-//! Records go out in rounds. A round has one batch for each partition, and one request for each leader. A batch that is
-//! refused for its size or for a record is halved until that record stands alone, so the proxy needs no right to read
-//! the topic's settings.
+//! Records are sent in rounds. A round has one batch per partition and one request per leader. A batch that is rejected
+//! because of its size or of one record is halved until the offending record is isolated, so the proxy needs no
+//! permission to read the topic's settings.
 //!
-//! Invariants: the records of one call reach a partition in their order. A retry stores no record twice.
+//! Invariants: the records of one call reach each partition in order. A retry never stores a record twice.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,25 +27,25 @@ use ottla_web::{Caller, WebError};
 
 /// Below the default of `max.message.bytes`.
 const BATCH_BYTES_MAX: usize = 1_000_000;
-/// A round takes no further batch beyond this.
+/// No more batches are added to a round once it reaches this size.
 const ROUND_BYTES_MAX: usize = 8 << 20;
-/// Records without a key stay with one partition for so many bytes.
+/// Records without a key stick to one partition for this many bytes.
 const STICKY_BYTES: usize = 256 << 10;
 const RETRIES: RetryPolicy =
     RetryPolicy { backoff_min: Duration::from_millis(20), timeout: Duration::from_secs(30), ..RetryPolicy::DEFAULT };
-/// Metadata does not say whether an unknown topic is being created, so the proxy asks for this long.
+/// Metadata responses do not show whether an unknown topic is being created, so the proxy retries with this policy.
 const CREATION: RetryPolicy =
     RetryPolicy { backoff_max: Duration::from_millis(200), timeout: Duration::from_secs(5), ..RETRIES };
 
 /// A record that is to be produced.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ProxyRecord {
-    /// `None`: by the key, or any without one.
+    /// With `None`, the partition is chosen by the key, or arbitrarily if there is no key.
     pub partition: Option<PartitionIndex>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<Header>,
-    /// `None`: now.
+    /// With `None`, the current time is used.
     pub timestamp_ms: Option<WallMillis>,
 }
 
@@ -61,33 +61,33 @@ pub(crate) struct StoredRecord {
 #[derive(Default)]
 pub(crate) struct ProxyProducers {
     pool: ProducerPool,
-    /// Counts the runs of records without a key, to give the partitions their turns.
+    /// Counts the runs of records without a key, to assign them to partitions round-robin.
     turns: AtomicU64,
     pub produced_records: AtomicU64,
     pub failed_records: AtomicU64,
 }
 
-/// The records of one call on their way.
+/// The delivery state of the records of one call.
 struct RecordDelivery {
     records: Vec<ProxyRecord>,
     now_ms: WallMillis,
     backlogs: BTreeMap<PartitionIndex, PartitionBacklog>,
-    /// By the place of the record.
+    /// The outcome of each record, by its index.
     outcomes: Vec<Option<Result<StoredRecord, WebError>>>,
 }
 
-/// The records that one partition has still to get.
+/// The records that remain to be sent to one partition.
 struct PartitionBacklog {
     places: VecDeque<usize>,
-    /// Records and bytes of the batch that is on its way.
+    /// The record count and byte size of the in-flight batch.
     sent: (usize, usize),
     records_max: usize,
     bytes_max: usize,
 }
 
 impl ProxyProducers {
-    /// Stores records as the caller, and returns the outcome of each in their order. The outer error is about the
-    /// topic, and no record is stored then. A topic that does not exist is created if the broker allows it.
+    /// Produces records as the caller, and returns the outcome of each, in order. The outer error concerns the topic
+    /// and means that no record was stored. A topic that does not exist is created if the broker allows it.
     pub(crate) async fn produce(
         &self,
         caller: &Caller,
@@ -118,7 +118,7 @@ impl ProxyProducers {
 }
 
 impl ProxyRecord {
-    /// No less than the record takes in a batch.
+    /// An upper bound on the record's size in a batch.
     fn bytes_max(&self) -> usize {
         let of = |field: &Option<Bytes>| 5 + field.as_ref().map_or(0, Bytes::len);
         let headers: usize = self.headers.iter().map(|header| 5 + header.key.len() + of(&header.value)).sum();
@@ -132,7 +132,7 @@ impl RecordDelivery {
         RecordDelivery { records, now_ms, backlogs: BTreeMap::new(), outcomes }
     }
 
-    /// Gives each record a partition. `has_leader` has an entry for each partition, and is not empty.
+    /// Assigns a partition to each record. `has_leader` has an entry for each partition, and is not empty.
     fn place(&mut self, topic: &str, has_leader: &[bool], mut next_turn: impl FnMut() -> u64) {
         let count = has_leader.len() as PartitionIndex;
         let is_any_led = has_leader.contains(&true);
@@ -159,7 +159,7 @@ impl RecordDelivery {
         }
     }
 
-    /// The next batch of each partition, as far as a round has room.
+    /// Builds the next batch of each partition, up to the size limit of a round.
     fn next_round(&mut self) -> BTreeMap<PartitionIndex, Bytes> {
         let mut batches = BTreeMap::new();
         let mut round_bytes = 0;
@@ -182,7 +182,7 @@ impl RecordDelivery {
         batches
     }
 
-    /// Takes in what became of the batch that [`RecordDelivery::next_round`] made for a partition.
+    /// Records the outcome of the batch that [`RecordDelivery::next_round`] built for a partition.
     fn settle(&mut self, partition: PartitionIndex, outcome: Result<AcknowledgedBatch, ClientError>) {
         let Some(backlog) = self.backlogs.get_mut(&partition) else { return };
         let (records, bytes) = backlog.sent;
@@ -200,11 +200,11 @@ impl RecordDelivery {
                 _ => backlog.records_max = records / 2,
             },
             Err(error) => {
-                // Any other error would meet the next batch too, perhaps after as long a wait.
+                // Any other error would affect the next batch too, possibly after an equally long wait.
                 let failed = if is_fault_of_records(error.code()) { records } else { backlog.places.len() };
                 let error = kafka_error(error);
                 backlog.places.drain(..failed).for_each(|place| self.outcomes[place] = Some(Err(error.clone())));
-                // The next record may be as bad; each batch that is stored doubles this again.
+                // The next record may be invalid too. Each batch that is stored doubles the record limit again.
                 backlog.records_max = 1;
                 backlog.bytes_max = BATCH_BYTES_MAX;
             }
@@ -221,7 +221,8 @@ impl PartitionBacklog {
     }
 }
 
-/// Whether each partition of a topic has a leader. Asking for the topic creates it, if the broker allows that.
+/// Returns whether each partition of a topic has a leader. The metadata request creates the topic if the broker allows
+/// it.
 async fn partitions_of(client: &KafkaClient, topic: &str) -> Result<Vec<bool>, WebError> {
     let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
     let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);

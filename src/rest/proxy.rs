@@ -1,4 +1,4 @@
-//! The proxy itself: what it keeps between requests.
+//! The REST proxy, and the state that it keeps between requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,10 +9,10 @@ use ottla_base::env::{BoxFuture, Env};
 use ottla_registry::SchemaRegistry;
 use ottla_web::{Caller, ServedRequest};
 
-/// Bytes of JSON or of records up to which the work on them is shorter than a change of threads.
+/// Processing up to this many bytes of JSON or records inline is faster than switching threads.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
-/// What the proxy holds now, and what it has done since the start.
+/// The proxy's current instance count, and its record counters since startup.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct RestFigures {
     pub instances: u64,
@@ -46,18 +46,19 @@ impl RestProxy {
         }
     }
 
-    /// Has the instances commit what auto-commit owes and leave their groups. Returns within 2 seconds.
+    /// Makes the consumer instances commit pending auto-commit offsets and leave their groups. Returns within 2
+    /// seconds.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.instances.stop())
     }
 
-    /// The URL under which a client reaches this node's proxy.
+    /// The URL at which a client reaches this node's proxy.
     pub(crate) fn base_url(&self, request: &ServedRequest) -> String {
         self.instances.settings.url.clone().unwrap_or_else(|| request.base_url())
     }
 }
 
-/// Runs a caller's `work` on so many bytes: here if they are few, else off the async threads.
+/// Runs a caller's `work` on `bytes` bytes of data: inline if that is small, and otherwise off the async threads.
 pub(crate) async fn compute<T: Send + 'static>(
     caller: &Caller,
     bytes: usize,

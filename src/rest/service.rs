@@ -1,4 +1,4 @@
-//! Hands a request to its version of the API.
+//! Dispatches a request to the handler for its API version.
 
 use std::sync::Arc;
 

@@ -1,15 +1,15 @@
-//! What an ACL says, and which ACLs a filter finds (`org.apache.kafka.common.acl`, `…common.resource`).
+//! ACLs and ACL filters (`org.apache.kafka.common.acl`, `…common.resource`).
 //!
-//! Invariant: the numbers and names are Kafka's, because they travel and are stored.
+//! Invariant: the numeric codes and names are Kafka's, because they are sent over the wire and stored.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// The name of the only cluster there is (`Resource.CLUSTER_NAME`).
+/// The name of the one and only cluster resource (`Resource.CLUSTER_NAME`).
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// Stands for every resource of a type, or every host.
+/// Matches every resource of a type, or every host.
 pub const WILDCARD: &str = "*";
-/// Stands for every principal, whatever its type.
+/// Matches every principal, regardless of its type.
 pub const EVERYBODY: &str = "User:*";
 
 macro_rules! coded {
@@ -24,12 +24,12 @@ macro_rules! coded {
             /// Every value.
             pub const ALL_VALUES: &[$name] = &[$($name::$variant,)*];
 
-            /// Kafka's number.
+            /// Kafka's numeric code for this value.
             pub const fn code(self) -> i8 {
                 self as i8
             }
 
-            /// The value with this number.
+            /// The value with this numeric code.
             pub fn from_code(code: i8) -> Option<$name> {
                 match code {
                     $($code => Some($name::$variant),)*
@@ -37,7 +37,7 @@ macro_rules! coded {
                 }
             }
 
-            /// Kafka's name.
+            /// Kafka's name for this value.
             pub const fn name(self) -> &'static str {
                 match self {
                     $($name::$variant => $text,)*
@@ -48,7 +48,7 @@ macro_rules! coded {
 }
 
 coded! {
-    /// The kinds of resources that operations are allowed on.
+    /// The types of resources that ACLs apply to.
     ResourceType {
         Topic = 2 "TOPIC",
         Group = 3 "GROUP",
@@ -60,7 +60,7 @@ coded! {
 }
 
 coded! {
-    /// What a client may be allowed to do.
+    /// An operation that an ACL allows or denies.
     Operation {
         All = 2 "ALL",
         Read = 3 "READ",
@@ -80,7 +80,7 @@ coded! {
 }
 
 coded! {
-    /// How the name of an ACL is compared with that of a resource.
+    /// How an ACL's resource name is matched against the name of a resource.
     PatternType {
         Literal = 3 "LITERAL",
         Prefixed = 4 "PREFIXED",
@@ -88,7 +88,7 @@ coded! {
 }
 
 coded! {
-    /// What an ACL does.
+    /// Whether an ACL allows or denies an operation.
     Permission {
         Deny = 2 "DENY",
         Allow = 3 "ALLOW",
@@ -96,7 +96,7 @@ coded! {
 }
 
 impl ResourceType {
-    /// The operations that there are on such a resource (`AclEntry.supportedOperations`).
+    /// The operations that this resource type supports (`AclEntry.supportedOperations`).
     pub const fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
@@ -111,7 +111,7 @@ impl ResourceType {
         }
     }
 
-    /// As the audit log names it.
+    /// The name used in the audit log.
     pub const fn logged(self) -> &'static str {
         match self {
             ResourceType::Topic => "Topic",
@@ -125,7 +125,8 @@ impl ResourceType {
 }
 
 impl Operation {
-    /// True if being allowed to do this is enough for `wanted`. Only what is allowed implies something.
+    /// True if permission for this operation implies permission for `wanted`. This applies only to ACLs that allow an
+    /// operation.
     pub fn implies(self, wanted: Operation) -> bool {
         match self {
             Operation::All => true,
@@ -140,7 +141,7 @@ impl Operation {
     }
 }
 
-/// The resources that an ACL is about.
+/// The resources that an ACL applies to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ResourcePattern {
     pub resource_type: ResourceType,
@@ -148,12 +149,12 @@ pub struct ResourcePattern {
     pub name: String,
 }
 
-/// Who is allowed or denied what.
+/// The principal, host and operation that an ACL allows or denies.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AclRule {
     /// `Type:name`, or [`EVERYBODY`].
     pub principal: String,
-    /// An address as Java writes it, a range of addresses, or [`WILDCARD`].
+    /// An address in Java's format, an address range, or [`WILDCARD`].
     pub host: String,
     pub operation: Operation,
     pub permission: Permission,
@@ -165,7 +166,7 @@ pub struct Acl {
     pub rule: AclRule,
 }
 
-/// As Kafka's audit log shows it.
+/// Uses the format of Kafka's audit log.
 impl fmt::Display for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Acl { pattern, rule } = self;
@@ -184,18 +185,18 @@ impl fmt::Display for Acl {
     }
 }
 
-/// How a filter compares the names of ACLs with its own.
+/// How a filter matches its name against the resource names of ACLs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NameMatch {
-    /// Equal, whatever the type of the pattern.
+    /// The names are equal, regardless of the pattern type.
     Any,
     /// The ACL applies to a resource of this name.
     Applies,
-    /// Equal, and the pattern is of this type.
+    /// The names are equal, and the pattern has this type.
     Exactly(PatternType),
 }
 
-/// Finds ACLs; what is `None` matches everything.
+/// A filter for ACLs. A field that is `None` matches everything.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AclFilter {
     pub resource_type: Option<ResourceType>,
@@ -208,7 +209,7 @@ pub struct AclFilter {
 }
 
 impl AclFilter {
-    /// Finds every ACL.
+    /// Matches every ACL.
     pub const ALL: AclFilter = AclFilter {
         resource_type: None,
         name: None,
@@ -219,7 +220,7 @@ impl AclFilter {
         permission: None,
     };
 
-    /// Finds this ACL alone.
+    /// A filter that matches only this ACL.
     pub fn exactly(Acl { pattern, rule }: &Acl) -> AclFilter {
         AclFilter {
             resource_type: Some(pattern.resource_type),
@@ -232,7 +233,7 @@ impl AclFilter {
         }
     }
 
-    /// True if the filter finds the ACL.
+    /// True if the filter matches the ACL.
     pub fn matches(&self, pattern: &ResourcePattern, rule: &AclRule) -> bool {
         fn is<T: PartialEq>(wanted: Option<&T>, found: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == found)
@@ -260,8 +261,8 @@ impl AclFilter {
     }
 }
 
-/// An address as Java writes it: an IPv4 address as what it is though it came through an IPv6 socket, an IPv6 address
-/// with all its groups.
+/// Formats an address as Java does: an IPv4 address as IPv4 even if it arrived through an IPv6 socket, and an IPv6
+/// address with all its groups.
 pub fn java_address(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
@@ -269,7 +270,7 @@ pub fn java_address(address: IpAddr) -> String {
     }
 }
 
-/// The addresses of a range such as `10.0.0.0/8`: the first one, and how many of its bits count.
+/// Parses a CIDR range such as `10.0.0.0/8` into its first address and its prefix length.
 fn range(host: &str) -> Option<(IpAddr, u32)> {
     let (first, bits) = host.split_once('/')?;
     let first: IpAddr = first.parse().ok()?;
@@ -277,12 +278,12 @@ fn range(host: &str) -> Option<(IpAddr, u32)> {
     (bits <= if first.is_ipv4() { 32 } else { 128 }).then_some((first, bits))
 }
 
-/// True if an ACL may have this host (KIP-1276 for ranges).
+/// True if this is a valid ACL host (KIP-1276 for ranges).
 pub fn is_host(host: &str) -> bool {
     !host.is_empty() && (!host.contains('/') || range(host).is_some())
 }
 
-/// True if an ACL for `host` holds for a client with this address.
+/// True if an ACL for `host` applies to a client with this address.
 pub fn covers(host: &str, address: IpAddr) -> bool {
     let address = address.to_canonical();
     match (range(host), address) {
@@ -302,7 +303,7 @@ pub fn covers(host: &str, address: IpAddr) -> bool {
 pub struct Requirement {
     pub operation: Operation,
     pub resource_type: ResourceType,
-    /// An operation on the cluster that serves instead.
+    /// An operation on the cluster resource that is accepted instead.
     pub or_on_cluster: Option<Operation>,
 }
 
@@ -314,7 +315,7 @@ impl Operation {
 }
 
 impl Requirement {
-    /// Takes `operation` on the cluster instead.
+    /// Also accepts `operation` on the cluster resource as an alternative.
     pub const fn or_on_cluster(mut self, operation: Operation) -> Requirement {
         self.or_on_cluster = Some(operation);
         self

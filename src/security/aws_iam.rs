@@ -1,4 +1,4 @@
-//! Logins to Amazon MSK with IAM, as a client. Both mechanisms carry a request that is signed with AWS's Signature
+//! Client-side IAM authentication for Amazon MSK. Both mechanisms send a request that is signed with AWS Signature
 //! Version 4, and that only AWS can verify. Pure.
 
 use std::collections::BTreeMap;
@@ -16,10 +16,10 @@ const MECHANISM: &str = "AWS_MSK_IAM";
 const SERVICE: &str = "kafka-cluster";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
-/// The options of AWS's login module that choose no credentials.
+/// The options of AWS's login module that do not select credentials.
 const IDLE_OPTIONS: [&str; 3] = ["awsDebugCreds", "awsMaxRetries", "awsMaxBackOffTimeMs"];
 
-/// How the signed request travels.
+/// How the signed request is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IamMechanism {
     /// `AWS_MSK_IAM`: as JSON, signed for the broker.
@@ -28,7 +28,7 @@ pub enum IamMechanism {
     Bearer,
 }
 
-/// What a request is signed with.
+/// The AWS credentials that sign a request.
 pub struct AwsKeys<'a> {
     pub id: &'a str,
     pub secret: &'a str,
@@ -36,7 +36,7 @@ pub struct AwsKeys<'a> {
 }
 
 impl IamMechanism {
-    /// The mechanism that the properties of a client ask for; `None` if they have another login, or none.
+    /// The IAM mechanism that a client's properties select; `None` if they use other authentication, or none.
     pub fn of(values: &BTreeMap<String, String>) -> Option<IamMechanism> {
         let text = |key: &str| values.get(key).map_or("", |text| text.trim());
         let has_handler = text("sasl.login.callback.handler.class").ends_with(".IAMOAuthBearerLoginCallbackHandler");
@@ -52,7 +52,7 @@ impl IamMechanism {
         if self == IamMechanism::Json { MECHANISM } else { "OAUTHBEARER" }
     }
 
-    /// The only message of a login at the broker `host`.
+    /// The single SASL message that authenticates to the broker `host`.
     pub fn message(self, (host, region): (&str, &str), keys: &AwsKeys<'_>, now_ms: WallMillis) -> Vec<u8> {
         if self == IamMechanism::Json {
             let head = [("version", "2020_10_22"), ("host", host), ("user-agent", USER_AGENT)];
@@ -68,7 +68,7 @@ impl IamMechanism {
     }
 }
 
-/// The properties for all but the login, if that is by IAM; else all of them.
+/// The client properties without the SASL settings if they select IAM; otherwise unchanged.
 pub fn without_login(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut values = values.clone();
     if IamMechanism::of(&values).is_some() {
@@ -78,7 +78,7 @@ pub fn without_login(values: &BTreeMap<String, String>) -> BTreeMap<String, Stri
     values
 }
 
-/// Fails if `sasl.jaas.config` chooses credentials, which would else be ignored.
+/// Fails if `sasl.jaas.config` selects credentials, which would otherwise be ignored.
 pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), String> {
     let Some(text) = values.get("sasl.jaas.config") else { return Ok(()) };
     let names = jaas::option_names(text).map_err(|why| format!("sasl.jaas.config: {why}"))?;
@@ -90,13 +90,13 @@ pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), Stri
     }
 }
 
-/// The region in the name of a broker, such as `b-1.x.c2.kafka.us-east-1.amazonaws.com`.
+/// The region in a broker's host name, such as `b-1.x.c2.kafka.us-east-1.amazonaws.com`.
 pub fn region_of(host: &str) -> Option<&str> {
     let name = host.strip_suffix(".cn").unwrap_or(host).strip_suffix(".amazonaws.com")?;
     name.rsplit_once('.').map(|(_, region)| region).filter(|region| region.contains('-'))
 }
 
-/// True for a name that only Amazon MSK can have.
+/// True for a host name that can only belong to Amazon MSK.
 pub fn is_of_msk(host: &str) -> bool {
     let service = region_of(host).and_then(|region| host.rsplit('.').skip_while(|label| *label != region).nth(1));
     matches!(service, Some("kafka" | "kafka-serverless"))

@@ -1,9 +1,9 @@
-//! OAUTHBEARER (RFC 7628): the client shows a token of an identity provider (JWT, RFC 7519).
+//! OAUTHBEARER (RFC 7628): the client presents a token from an identity provider (JWT, RFC 7519).
 //!
-//! A client that is refused gets a JSON text, answers with one byte, and then gets the error: clients count on all
-//! three steps. Tokens without a signature are believed only if the login settings ask for that, which is for tests.
+//! A rejected client receives a JSON message, responds with one byte, and then receives the error. Clients rely on all
+//! three steps. Unsigned tokens are accepted only if the authentication settings enable them, which is meant for tests.
 //!
-//! Invariant: the caller brings the time. Tokens are never logged.
+//! Invariants: the caller supplies the time. Tokens are never logged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use super::groups_claim::GroupsClaim;
 use super::token_keys::{TokenKeys, decoded};
 use ottla_config::trim;
 
-/// What ends a field of a message.
+/// The character that terminates each field of a message.
 const END: char = '\u{1}';
 
-/// The answer of a client to the refusal of its token.
+/// A client's response to the rejection of its token.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";
 
-/// What a token must be like.
+/// The rules for validating a token.
 #[derive(Clone, Debug)]
 pub struct TokenRules {
     /// `None`: tokens are not signed.
@@ -33,14 +33,14 @@ pub struct TokenRules {
     pub groups_claim: Option<GroupsClaim>,
     pub scope_claim: String,
     pub required_scope: Vec<String>,
-    /// One of these; none: any.
+    /// The token must name one of these audiences. If the list is empty, any audience is accepted.
     pub audiences: Vec<String>,
     pub issuer: Option<String>,
-    /// The difference between clocks that is tolerated.
+    /// The tolerated clock skew.
     pub skew_ms: i64,
 }
 
-/// What a good token says.
+/// The identity and expiry time from a valid token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TokenHolder {
     pub user: String,
@@ -49,7 +49,7 @@ pub struct TokenHolder {
     pub expires_ms: i64,
 }
 
-/// Why a token is refused: the status for the client, and a sentence for the log.
+/// Why a token was rejected: a status for the client, and a message for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TokenRefusal {
     status: &'static str,
@@ -62,7 +62,8 @@ enum TokenKind {
     Id,
 }
 
-/// The holder of an OIDC ID token that the provider has issued to `client_id`. The error is for the log.
+/// Validates an OIDC ID token that the provider issued to `client_id`, and returns its holder. The error is for the
+/// log.
 pub fn id_token_holder(rules: &TokenRules, token: &str, client_id: &str, now_ms: i64) -> Result<TokenHolder, String> {
     let rules = TokenRules { audiences: vec![client_id.into()], ..rules.clone() };
     rules.check(token, now_ms, TokenKind::Id).map_err(|refusal| refusal.why)
@@ -76,7 +77,7 @@ fn time_ms(claims: &Value, name: &str) -> Option<i64> {
     claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64)
 }
 
-/// A text, or the texts of a list, or the words of a text.
+/// The whitespace-separated words of a string claim, or the strings of an array claim.
 fn words(claim: &Value) -> Vec<&str> {
     match claim {
         Value::String(text) => text.split_whitespace().collect(),
@@ -86,7 +87,7 @@ fn words(claim: &Value) -> Vec<&str> {
 }
 
 impl TokenRules {
-    /// The holder of a token that came without SASL; the error is for the log.
+    /// Validates a token that was presented outside SASL, and returns its holder. The error is for the log.
     pub fn holder(&self, token: &str, now_ms: i64) -> Result<TokenHolder, String> {
         self.check(token, now_ms, TokenKind::Access).map_err(|refusal| refusal.why)
     }
@@ -164,7 +165,7 @@ impl TokenRules {
         if ["iat", "nbf"].iter().any(|name| !claims[name].is_null() && time(name).is_none_or(|millis| millis < 0)) {
             return Err(invalid("the token's iat or nbf claim is malformed"));
         }
-        // Kafka does not mind a provider whose clock is ahead.
+        // Kafka tolerates a provider whose clock is ahead.
         let issued = time("iat").filter(|_| self.keys.is_none());
         if [issued, time("nbf")].into_iter().flatten().any(|begin| begin > now_ms + self.skew_ms) {
             return Err(invalid("the token is not valid yet"));
@@ -176,19 +177,19 @@ impl TokenRules {
     }
 }
 
-/// The broker's side of an exchange.
+/// The broker's side of an OAUTHBEARER exchange.
 pub struct BearerServer {
     rules: Arc<TokenRules>,
-    /// What the client was told, if its token was refused, and why.
+    /// If the token was rejected: the message sent to the client, and the reason.
     refused: Option<(String, String)>,
 }
 
-/// What follows from a message of the client.
+/// The result of processing a message from the client.
 #[derive(PartialEq, Eq, Debug)]
 pub enum BearerStep {
     Continue(Vec<u8>),
     Done(TokenHolder),
-    /// Without `told` the client gets a general sentence.
+    /// Authentication failed. If `told` is `None`, the client gets a generic error message.
     Refused {
         why: String,
         told: Option<String>,
@@ -200,10 +201,10 @@ impl BearerServer {
         BearerServer { rules, refused: None }
     }
 
-    /// Takes a message of the client.
+    /// Processes a message from the client.
     pub fn receive(&mut self, message: &[u8], now_ms: i64) -> BearerStep {
         if let Some((told, why)) = self.refused.take() {
-            // Only a client that acknowledges the refusal is told of it once more, as Kafka does.
+            // As in Kafka, the error is repeated only to a client that acknowledges the rejection.
             return BearerStep::Refused { why, told: (message == ACKNOWLEDGED).then_some(told) };
         }
         let malformed = |why: &str| BearerStep::Refused { why: why.to_owned(), told: None };
@@ -225,7 +226,7 @@ impl BearerServer {
     }
 }
 
-/// The name that a client wants to act as, and its token.
+/// Parses a client's message into its authorization ID and its token.
 fn parts(message: &str) -> Option<(&str, &str)> {
     let (acts_as, fields) = message.strip_prefix("n,")?.split_once(',')?;
     let acts_as = if acts_as.is_empty() { acts_as } else { acts_as.strip_prefix("a=")? };
@@ -235,12 +236,12 @@ fn parts(message: &str) -> Option<(&str, &str)> {
     scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token.trim()))
 }
 
-/// The message of a node that logs in to another one with a token of its own, which is not signed.
+/// The message with which a node authenticates to another node, using an unsigned token that it creates itself.
 pub fn unsigned_message(user: &str, now_ms: i64) -> Vec<u8> {
     message(&unsigned_token(Map::from_iter([("sub".into(), user.into())]), now_ms), &BTreeMap::new())
 }
 
-/// A token with these claims that is good for an hour, and not signed.
+/// An unsigned token with these claims that is valid for one hour.
 pub fn unsigned_token(mut claims: Map<String, Value>, now_ms: i64) -> String {
     const LIFE_S: i64 = 3600;
     let now = now_ms / 1000;
@@ -249,19 +250,20 @@ pub fn unsigned_token(mut claims: Map<String, Value>, now_ms: i64) -> String {
     format!("{}.{}.", part(json!({ "alg": "none" })), part(claims.into()))
 }
 
-/// The message of a client that shows a token.
+/// The client message that presents a token.
 pub fn message(token: &str, extensions: &BTreeMap<String, String>) -> Vec<u8> {
     let extensions: String = extensions.iter().map(|(key, value)| format!("{key}={value}{END}")).collect();
     format!("n,,{END}auth=Bearer {token}{END}{extensions}{END}").into_bytes()
 }
 
-/// When a token says that it expires, in milliseconds since 1970. Nothing else of it is checked.
+/// A token's expiry time, in milliseconds since 1970. The token is not validated.
 pub fn expiry_ms(token: &str) -> Option<i64> {
     let claims: Value = serde_json::from_slice(&decoded(token.split('.').nth(1)?)?).ok()?;
     time_ms(&claims, "exp")
 }
 
-/// What a login in a browser tells the provider of the `verifier` that it will show later (PKCE, RFC 7636).
+/// The PKCE code challenge (RFC 7636) that a browser login sends to the provider, for the `verifier` that it will
+/// present later.
 pub fn code_challenge(verifier: &str) -> String {
     BASE64_URL.encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, verifier.as_bytes()))
 }

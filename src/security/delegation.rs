@@ -1,9 +1,9 @@
-//! The passwords of delegation tokens (KIP-48), and the SCRAM credentials that come from them.
+//! The passwords of delegation tokens (KIP-48), and the SCRAM credentials derived from them.
 //!
-//! The password of a token is the HMAC of its id under `delegation.token.secret.key`. Every node derives it, so the
-//! metadata log holds none.
+//! A token's password is the HMAC of its id under `delegation.token.secret.key`. Every node derives it, so the metadata
+//! log contains no passwords.
 //!
-//! Invariant: without the key there are no tokens.
+//! Invariant: without the key, delegation tokens are disabled.
 
 use std::collections::BTreeMap;
 
@@ -23,24 +23,25 @@ pub struct TokenPasswords {
     key: Option<hmac::Key>,
     /// See [`ScramCredential::of_token`].
     disguise: Secret,
-    /// Of tokens that were used here: one takes thousands of hashes, and many clients share a token.
+    /// Cached credentials of the tokens used on this node. Deriving one takes thousands of hashes, and many clients
+    /// share a token.
     credentials: Mutex<BTreeMap<(String, ScramMechanism), ScramCredential>>,
 }
 
 impl TokenPasswords {
-    /// With the value of `delegation.token.secret.key`; an empty one counts as none.
+    /// `secret_key` is the value of `delegation.token.secret.key`. An empty key is treated as unset.
     pub fn new(secret_key: Option<&str>, disguise: Secret) -> TokenPasswords {
         let key = secret_key.filter(|key| !key.is_empty());
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA512, key.as_bytes()));
         TokenPasswords { key, disguise, credentials: Mutex::default() }
     }
 
-    /// True if there can be tokens.
+    /// True if delegation tokens are enabled.
     pub fn are_enabled(&self) -> bool {
         self.key.is_some()
     }
 
-    /// The HMAC of a token, which is its password; `None` if there are no tokens.
+    /// A token's HMAC, which is its password; `None` if delegation tokens are disabled.
     pub fn hmac(&self, id: &str) -> Option<Vec<u8>> {
         self.key.as_ref().map(|key| hmac::sign(key, id.as_bytes()).as_ref().to_vec())
     }
@@ -50,7 +51,7 @@ impl TokenPasswords {
         self.key.as_ref().is_some_and(|key| hmac::verify(key, id.as_bytes(), given).is_ok())
     }
 
-    /// What a client must know to log in with this token.
+    /// The SCRAM credential for authenticating a client with this token.
     pub fn credential(&self, id: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         let key = (id.to_owned(), mechanism);
         if let Some(known) = self.credentials.lock().get(&key) {

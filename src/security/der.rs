@@ -1,13 +1,13 @@
-//! Values in DER, as far as keys and names need them.
+//! Minimal DER encoding and decoding, enough for keys and names.
 
-/// The first value of some bytes.
+/// The first DER value in a byte slice.
 pub struct DerValue<'a> {
     pub content: &'a [u8],
     /// What follows the value.
     pub rest: &'a [u8],
 }
 
-/// Takes the first value apart; `None` if there is none.
+/// Parses the first value; `None` if there is none.
 pub fn first(bytes: &[u8]) -> Option<DerValue<'_>> {
     let (&[_tag, first], rest) = bytes.split_first_chunk::<2>()?;
     let (length, rest) = match first {
@@ -22,7 +22,7 @@ pub fn first(bytes: &[u8]) -> Option<DerValue<'_>> {
     Some(DerValue { content, rest })
 }
 
-/// A value of these parts.
+/// Encodes a value whose content is the concatenation of `parts`.
 pub fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut bytes = vec![tag];

@@ -1,13 +1,13 @@
-//! Where a token of an identity provider names the groups of its holder. Pure.
+//! The claim in which an identity provider's token lists the groups of its holder. Pure.
 //!
-//! Invariant: a token whose groups cannot be read completely is refused, because an ACL may deny one of them something.
+//! Invariant: a token whose groups cannot be read completely is rejected, because a deny ACL may apply to one of them.
 
 use serde_json::Value;
 
-/// The setting.
+/// The name of the setting that selects the groups claim.
 pub const GROUPS_CLAIM: &str = "ottla.sasl.oauthbearer.groups.claim";
 
-/// Every connection and session keeps its groups, and every forwarded request carries them.
+/// Groups are limited because every connection and session stores them, and every forwarded request carries them.
 const GROUPS_MAX: usize = 500;
 const GROUPS_BYTES_MAX: usize = 32 << 10;
 
@@ -51,7 +51,7 @@ impl GroupsClaim {
     pub fn groups(&self, claims: &Value) -> Result<Vec<String>, String> {
         let path = self.0.join(".");
         let unreadable = || format!("the token's {path} claim is neither a string nor an array of strings");
-        // Entra ID puts a link in the place of more than 200 groups.
+        // Entra ID replaces the claim with a link if there are more than 200 groups.
         if self.0.first().is_some_and(|first| !claims["_claim_names"][first].is_null()) {
             return Err(format!(
                 "the token's {path} claim is a distributed claim (_claim_names), which Ottla does not support"

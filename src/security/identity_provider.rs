@@ -1,6 +1,6 @@
-//! What the settings say about OAUTHBEARER: what tokens must be like, and where this process gets its own.
+//! The OAUTHBEARER settings: how tokens are validated, and where this process obtains its own tokens.
 //!
-//! Invariants: tokens without a signature are believed only if the settings speak of them. Secrets never print.
+//! Invariants: unsigned tokens are accepted only if the settings explicitly mention them. Secrets are never printed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,36 +20,36 @@ use super::web_access::{WebAccess, basic_login};
 use ottla_config::{BrokerSettings, ClassName, file_of_url};
 
 const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-/// The setting that says where tokens come from.
+/// The name of the setting for the token endpoint.
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
-/// Kafka's class that checks signed tokens; earlier releases have it in another package.
+/// Kafka's validator class for signed tokens. Earlier releases have it in a different package.
 const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
 
-/// Where this process gets the tokens that it logs in with.
+/// Where this process obtains the tokens that it authenticates with.
 #[derive(Debug)]
 pub struct TokenSource {
     pub origin: TokenOrigin,
-    /// What is sent beside a token (KIP-342).
+    /// The SASL extensions sent with a token (KIP-342).
     pub extensions: BTreeMap<String, String>,
-    /// The share of a token's lifetime after which the next one is fetched.
+    /// The fraction of a token's lifetime after which the next token is fetched.
     pub window: f64,
     /// The last token that was fetched.
     pub held: ArcSwapOption<HeldToken>,
-    /// One fetch at a time.
+    /// Allows only one fetch at a time.
     pub turn: Semaphore,
 }
 
-/// What makes tokens.
+/// Where tokens come from.
 #[derive(Debug)]
 pub enum TokenOrigin {
-    /// This process does, with these claims and without a signature.
+    /// This process creates unsigned tokens with these claims.
     Unsigned(Map<String, Value>),
-    /// Another program keeps one in this file.
+    /// Another program maintains a token in this file.
     File(String),
     Endpoint(Box<TokenEndpoint>),
 }
 
-/// The grant `client_credentials` of a provider (RFC 6749, 4.4).
+/// A provider's token endpoint, used with the `client_credentials` grant (RFC 6749, 4.4).
 #[derive(Debug)]
 pub struct TokenEndpoint {
     pub url: String,
@@ -59,10 +59,10 @@ pub struct TokenEndpoint {
     pub proof: ClientProof,
 }
 
-/// How a client proves to a provider who it is.
+/// How a client authenticates to a provider.
 #[derive(Debug)]
 pub enum ClientProof {
-    /// The value of the header `Authorization`.
+    /// The value of the `Authorization` header.
     Basic(Secret),
     /// The file that holds a signed assertion (RFC 7523).
     AssertionFile(String),
@@ -84,7 +84,7 @@ fn filled(text: &Option<String>) -> Option<&str> {
     text.as_deref().filter(|text| !text.is_empty())
 }
 
-/// What the settings of a listener ask of tokens.
+/// Builds the token validation rules from a listener's settings.
 pub(super) fn token_rules(
     settings: &BrokerSettings,
     entry: &LoginEntry,
@@ -153,7 +153,7 @@ fn groups_claim(settings: &BrokerSettings) -> Result<Option<GroupsClaim>, String
     filled(&settings.ottla_sasl_oauthbearer_groups_claim).map(GroupsClaim::parse).transpose()
 }
 
-/// Tokens without a signature are for tests.
+/// Builds the validation rules for unsigned tokens, which are meant for tests.
 fn unsigned_token_rules(
     settings: &BrokerSettings,
     entry: &LoginEntry,
@@ -163,7 +163,7 @@ fn unsigned_token_rules(
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     let of_provider = filled(&settings.sasl_oauthbearer_jwks_endpoint_url).map(|_| KEYS_URL.to_owned());
     let of_provider = of_provider.or_else(|| strimzi::any_option(entry, around));
-    // Strimzi's standard JAAS line has an `unsecured` option, so that is no consent here.
+    // Strimzi's standard JAAS line includes an `unsecured` option, so that option does not count as an opt-in here.
     if let Some(name) = of_provider.filter(|_| !is_named) {
         return Err(format!(
             "{name} is set, but no token validator is, so this listener would accept unsigned tokens. Set \
@@ -195,7 +195,7 @@ fn unsigned_token_rules(
     })
 }
 
-/// Where the settings say that tokens come from; `None` if they do not.
+/// The token source that the settings configure, if any.
 pub(super) fn token_source(
     settings: &BrokerSettings,
     entry: &LoginEntry,
@@ -213,7 +213,7 @@ pub(super) fn token_source(
             (Some(path), _) => TokenOrigin::File(path.to_owned()),
             (None, Ok(endpoint)) => TokenOrigin::Endpoint(Box::new(endpoint)),
             (None, Err(why)) if asks_provider => return Err(why),
-            // Without the handler Kafka does not look at the address, which may be there for clients.
+            // Without the callback handler, Kafka ignores the URL, which may be set only for clients.
             (None, Err(_)) => return Ok(None),
         },
     };
@@ -250,7 +250,7 @@ fn strimzi_token_origin(options: &StrimziOptions<'_>) -> Result<TokenOrigin, Str
     Ok(TokenOrigin::Endpoint(Box::new(TokenEndpoint { url, access, form: form.join("&"), proof })))
 }
 
-/// The claims that `unsecuredLogin…Claim_<name>` give. A list begins with the letter that separates its entries.
+/// The claims from the `unsecuredLogin…Claim_<name>` options. The first character of a list is its delimiter.
 fn unsigned_claims(entry: &LoginEntry) -> Result<Map<String, Value>, String> {
     let mut claims = Map::new();
     for (name, text) in entry.texts() {
@@ -315,7 +315,8 @@ fn endpoint(
     Ok(TokenEndpoint { url: url.to_owned(), access, form, proof })
 }
 
-/// The way to the address in the setting `key`. As in Kafka, the stores for it are options of the login module.
+/// The connection settings for the URL in the setting `key`. As in Kafka, its key and trust stores are options of the
+/// login module.
 fn web_access(key: &str, url: &str, entry: &LoginEntry, around: Surroundings<'_>) -> Result<WebAccess, String> {
     const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
     let scheme = url.split_once(':').map(|(scheme, _)| scheme.to_lowercase()).unwrap_or_default();
@@ -329,7 +330,7 @@ fn web_access(key: &str, url: &str, entry: &LoginEntry, around: Surroundings<'_>
     access.map_err(|why| format!("invalid OAuthBearerLoginModule options for {key}: {why}"))
 }
 
-/// A value in a form of the web.
+/// Encodes a value as `application/x-www-form-urlencoded`.
 pub fn form_encoded(text: &str) -> String {
     url::form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }

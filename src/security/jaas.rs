@@ -1,8 +1,10 @@
-//! Login settings in the form of Java's JAAS: `sasl.jaas.config`, and the file that
+//! Parses authentication settings in Java's JAAS format: `sasl.jaas.config`, and the file that
 //! `-Djava.security.auth.login.config` names.
 //!
-//! They are data here: the modules of Kafka are known by their names, and no other is accepted in a section that is
-//! used. Invariant: errors never show a value, which may be a password.
+//! The settings are treated only as data: Kafka's login modules are recognized by name, and any other module is
+//! rejected in a section that is used.
+//!
+//! Invariant: errors never include a value, because it may be a password.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +14,7 @@ use std::str::Chars;
 use super::Secret;
 use ottla_config::JavaOptions;
 
-/// A login module of Kafka.
+/// One of Kafka's login modules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LoginModule {
     Plain,
@@ -44,17 +46,17 @@ pub struct LoginEntry {
 }
 
 impl LoginEntry {
-    /// The text of an option.
+    /// The value of an option as a string.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).and_then(|value| std::str::from_utf8(&value.0).ok())
     }
 
-    /// The options that are texts.
+    /// The options whose values are valid UTF-8.
     pub fn texts(&self) -> impl Iterator<Item = (String, String)> {
         self.options.keys().filter_map(|name| Some((name.clone(), self.option(name)?.to_owned())))
     }
 
-    /// The users whom PLAIN admits: options `user_<name>="<password>"`.
+    /// The users that PLAIN accepts, from options of the form `user_<name>="<password>"`.
     pub fn plain_users(&self) -> BTreeMap<String, Secret> {
         let user =
             |(name, password): (&String, &Secret)| Some((name.strip_prefix("user_")?.to_owned(), password.clone()));
@@ -62,7 +64,7 @@ impl LoginEntry {
     }
 }
 
-/// What is wrong with login settings.
+/// An error in a JAAS configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JaasError(pub String);
 
@@ -72,7 +74,7 @@ impl fmt::Display for JaasError {
     }
 }
 
-/// The one module that a `sasl.jaas.config` holds.
+/// Parses the single login module of a `sasl.jaas.config`.
 pub fn entry(text: &str) -> Result<LoginEntry, JaasError> {
     let mut tokens = Tokens::new(text);
     let WrittenEntry { class, options } = tokens.entry()?;
@@ -82,12 +84,12 @@ pub fn entry(text: &str) -> Result<LoginEntry, JaasError> {
     }
 }
 
-/// The names of the options in a `sasl.jaas.config`, whatever its module is.
+/// The option names in a `sasl.jaas.config`, regardless of its module.
 pub(crate) fn option_names(text: &str) -> Result<Vec<String>, JaasError> {
     Ok(Tokens::new(text).entry()?.options.into_keys().collect())
 }
 
-/// All sections of a file that needs no options of Java.
+/// Parses all sections of a JAAS file that does not refer to Java system properties.
 pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> {
     let file = LoginFile::parse(text)?;
     let none = JavaOptions::default();
@@ -97,7 +99,7 @@ pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> 
         .collect()
 }
 
-/// The sections of a file, `Name { module …; module …; };`, of which some may be for other programs.
+/// The sections of a JAAS file, `Name { module …; module …; };`. Some may be meant for other programs.
 pub struct LoginFile(Vec<(String, Vec<WrittenEntry>)>);
 
 /// A login module of any class.
@@ -107,7 +109,7 @@ struct WrittenEntry {
 }
 
 impl LoginFile {
-    /// The error names the line.
+    /// Parses a JAAS file. The error includes the line number.
     pub fn parse(text: &str) -> Result<LoginFile, JaasError> {
         let mut tokens = Tokens::new(text);
         tokens.sections().map(LoginFile).map_err(|JaasError(why)| {
@@ -117,9 +119,10 @@ impl LoginFile {
         })
     }
 
-    /// The modules of a section, with `${name}` replaced by that option of Java; `None` if there is no such section.
+    /// The modules of a section, with `${name}` replaced by that Java system property; `None` if there is no such
+    /// section.
     pub fn section(&self, name: &str, java: &JavaOptions) -> Option<Result<Vec<LoginEntry>, JaasError>> {
-        /// What ZooKeeper checks its own clients with.
+        /// The module with which ZooKeeper authenticates its own clients.
         const OF_ZOOKEEPER: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
         let mut named = self.0.iter().filter(|(one, _)| one == name);
         let (_, entries) = named.next()?;
@@ -137,7 +140,7 @@ impl LoginFile {
     }
 }
 
-/// The value of the option `key`, as Java expands it in a file.
+/// The value of the option `key`, with system properties expanded as Java does in a JAAS file.
 fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, JaasError> {
     let text = String::from_utf8_lossy(&value.0);
     let mut expanded = String::new();
@@ -145,7 +148,7 @@ fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, Jaa
     while let Some((before, (name, behind))) =
         rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
     {
-        // What looks like a reference may be a part of a password.
+        // Text that looks like a property reference may be part of a password.
         let is_secret = key.starts_with("user_")
             || ["password", "secret", "token"].iter().any(|it| key.to_lowercase().contains(it));
         let shown = if is_secret && text.len() > name.len() + "${}".len() { "NAME" } else { name };
@@ -169,7 +172,7 @@ enum Token {
     End,
 }
 
-/// Java's `StreamTokenizer`, as far as login settings need it.
+/// The subset of Java's `StreamTokenizer` that JAAS configurations need.
 struct Tokens<'a> {
     left: Peekable<Chars<'a>>,
     /// A token that was peeked at and not consumed.
@@ -219,7 +222,7 @@ impl Tokens<'_> {
         }
     }
 
-    /// Passes blanks and comments.
+    /// Skips whitespace and comments.
     fn skip_blanks(&mut self) {
         loop {
             while self.left.next_if(|next| *next <= ' ' || next.is_whitespace()).is_some() {}
@@ -235,7 +238,7 @@ impl Tokens<'_> {
                     last = next;
                 }
             } else {
-                // A single slash begins a comment, too.
+                // A single slash also starts a comment.
                 while self.left.next_if(|next| !matches!(next, '\n' | '\r')).is_some() {}
             }
         }
@@ -300,7 +303,7 @@ impl Tokens<'_> {
         }
     }
 
-    /// `Module flag key=value … ;`.
+    /// Parses `Module flag key=value … ;`.
     fn entry(&mut self) -> Result<WrittenEntry, JaasError> {
         const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
         let class = self.text("the login module")?;

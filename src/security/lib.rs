@@ -48,7 +48,7 @@ use std::fmt;
 
 use aws_lc_rs::hmac;
 
-/// A text or key that must not be shown.
+/// A password or key that must never be printed.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Secret(pub Vec<u8>);
 
@@ -58,13 +58,13 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Compares secrets in a time that says nothing about where they differ, or how long they are.
+/// Compares secrets in constant time, revealing neither where they differ nor how long they are.
 fn same_secret(one: &[u8], other: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"ottla");
     hmac::verify(&key, one, hmac::sign(&key, other).as_ref()).is_ok()
 }
 
-/// A file made by keytool or openssl, with the password `secret` throughout.
+/// Reads a sample file created by keytool or openssl. All passwords are `secret`.
 #[cfg(test)]
 pub(crate) fn sample(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/samples/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()

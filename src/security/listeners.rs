@@ -1,8 +1,10 @@
-//! What the settings say about security: for each listener, for connections to other nodes, and for the authorizer.
+//! The security settings of each listener, of connections to other nodes, and of the authorizer.
 //!
-//! Settings are those of Kafka, with its precedence: those of a mechanism on a listener, those of the listener, then
-//! the general ones. Invariants: only typed settings are read. A listener that cannot do what its settings ask for is
-//! refused, never weakened.
+//! The settings and their precedence are Kafka's: first those of a mechanism on a listener, then those of the listener,
+//! then the general ones.
+//!
+//! Invariants: only typed settings are read. If a listener cannot do what its settings require, they are rejected;
+//! security is never weakened.
 
 mod outgoing;
 
@@ -23,16 +25,16 @@ use ottla_config::{Config, SecurityProtocol, trim};
 use outgoing::credentials;
 pub use outgoing::{OutgoingSecurity, outgoing_login};
 
-/// What clients of one listener do to log in.
+/// The encryption and authentication settings of one listener.
 #[derive(Clone, Default, Debug)]
 pub struct ListenerSecurity {
     /// `None` if connections are not encrypted.
     pub tls: Option<Arc<TlsServer>>,
-    /// In the order of `sasl.enabled.mechanisms`, without GSSAPI; none without SASL.
+    /// The enabled mechanisms except GSSAPI, in the order of `sasl.enabled.mechanisms`. Empty without SASL.
     pub mechanisms: Vec<EnabledMechanism>,
 }
 
-/// What `authorizer.class.name` and its settings ask for.
+/// The settings of the authorizer that `authorizer.class.name` enables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AuthorizerSettings {
     /// `super.users`: `Type:name`.
@@ -43,10 +45,10 @@ pub struct AuthorizerSettings {
     pub denials_per_second: i32,
 }
 
-/// Everything that the settings say about security.
+/// All security settings of a node.
 #[derive(Clone, Default, Debug)]
 pub struct SecuritySettings {
-    /// With the mechanisms of the start; see [`SecuritySettings::mechanisms`].
+    /// The listeners, with the mechanisms that they had at startup; see [`SecuritySettings::mechanisms`].
     pub listeners: BTreeMap<String, Arc<ListenerSecurity>>,
     pub to_brokers: OutgoingSecurity,
     pub to_controllers: OutgoingSecurity,
@@ -61,7 +63,7 @@ pub fn kerberos_acceptor(settings: &SecuritySettings, listener: &str) -> Option<
     settings.logins.load().kerberos.get(listener).cloned()
 }
 
-/// Begins a GSSAPI login. All listeners share one replay cache.
+/// Begins a GSSAPI exchange. All listeners share one replay cache.
 pub fn kerberos_exchange(
     settings: &SecuritySettings,
     acceptor: Arc<KerberosAcceptor>,
@@ -70,19 +72,19 @@ pub fn kerberos_exchange(
     KerberosExchange::new(acceptor, Arc::clone(&settings.replays), random)
 }
 
-/// Everything about SASL, which `kafka-configs` can change.
+/// All SASL settings. `kafka-configs` can change them at runtime.
 #[derive(Default, Debug)]
 struct Logins {
     offered: BTreeMap<String, Arc<[EnabledMechanism]>>,
     kerberos: BTreeMap<String, Arc<KerberosAcceptor>>,
     to_brokers: Option<OutgoingLogin>,
     to_controllers: Option<OutgoingLogin>,
-    /// The dynamic settings that all this was read with.
+    /// The dynamic settings that this value was built from.
     read_with: BTreeMap<String, Secret>,
 }
 
 impl SecuritySettings {
-    /// Reads the settings and the files that they name. The error is a sentence for the operator.
+    /// Reads the settings and the files that they name. The error is a message for the operator.
     pub fn of(config: &Config, read_file: ReadFile<'_>) -> Result<SecuritySettings, String> {
         let logins = Logins::of(config, read_file)?;
         let mut listeners = BTreeMap::new();
@@ -120,7 +122,7 @@ impl SecuritySettings {
         self.logins.load().offered.get(listener).cloned()
     }
 
-    /// The keys of identity providers, which have to be fetched.
+    /// The signing keys of identity providers, which must be fetched.
     pub fn token_keys(&self) -> Vec<Arc<TokenKeys>> {
         let offered = self.listeners.values().flat_map(|listener| &listener.mechanisms);
         offered.filter_map(|offered| offered.token_rules.as_ref()?.keys.clone()).collect()
@@ -132,13 +134,13 @@ impl SecuritySettings {
         self.listeners.values().any(|listener| listener.tls.is_some()) || outgoing.iter().any(|out| out.tls.is_some())
     }
 
-    /// True if any connection is encrypted or needs a login.
+    /// True if any connection is encrypted or requires authentication.
     pub fn is_used(&self) -> bool {
         !self.listeners.is_empty() || self.has_tls() || self.to_controllers.credentials().is_some()
     }
 
-    /// Listener, store and time of expiry, for the certificates that new connections use. Those of a listener are
-    /// also those of this node's connections to it.
+    /// The listener, store and expiry time of each certificate that new connections use. A listener's certificates are
+    /// also used for this node's connections to that listener.
     pub fn expiry_times(&self) -> Vec<(&str, &'static str, i64)> {
         let outgoing = [&self.to_brokers, &self.to_controllers].into_iter();
         let outgoing = outgoing.filter_map(|out| Some((out.listener.as_str(), out.tls.as_ref()?.expiry_times())));
@@ -150,7 +152,7 @@ impl SecuritySettings {
         times.flatten().collect()
     }
 
-    /// What starts, and is weak or will not work.
+    /// Warnings about settings that do not fail startup, but are insecure or will not work.
     pub fn warnings(&self, now_ms: i64) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, listener) in &self.listeners {
@@ -185,14 +187,14 @@ impl SecuritySettings {
         warnings
     }
 
-    /// True if a listener takes groups from tokens.
+    /// True if any listener reads groups from tokens.
     pub fn reads_groups(&self) -> bool {
         let logins = self.logins.load();
         let offered = logins.offered.values().flat_map(|mechanisms| mechanisms.iter());
         offered.filter_map(|mechanism| mechanism.token_rules.as_ref()).any(|rules| rules.groups_claim.is_some())
     }
 
-    /// Refuses a change of the settings that must not take the place of what is in use.
+    /// Validates a dynamic configuration change, and rejects it if it must not replace the settings in use.
     pub fn check_renewal(&self, config: &Config, read_file: ReadFile<'_>, now_ms: i64) -> Result<(), String> {
         self.changed_logins(config, read_file)?;
         let config = &config.with_stores_read_again()?;
@@ -208,8 +210,8 @@ impl SecuritySettings {
         Ok(())
     }
 
-    /// Reads certificates again, and login settings if they have changed. New connections use what has changed. Returns
-    /// what that is, and what failed.
+    /// Reloads the certificates, and the authentication settings if they have changed. The changes apply to new
+    /// connections. Returns a description of each change and each failure.
     pub fn renew(&self, config: &Config, read_file: ReadFile<'_>) -> Vec<Result<String, String>> {
         let mut changes = Vec::new();
         let mut note = |what: String, renewed: Result<bool, String>| match renewed {
@@ -221,7 +223,7 @@ impl SecuritySettings {
         note("Kerberos keys".into(), self.logins.load().reload_keytabs(read_file));
         let config = match config.with_stores_read_again() {
             Ok(config) => config,
-            // What the start has read may be older than what is in use.
+            // Do not fall back to what was read at startup: it may be older than what is in use.
             Err(why) => return changes.into_iter().chain([Err(why)]).collect(),
         };
         for (name, listener) in &self.listeners {
@@ -244,7 +246,7 @@ impl SecuritySettings {
         Ok(true)
     }
 
-    /// The logins that `config` asks for; `None` if they are those in use.
+    /// The SASL settings in `config`; `None` if they are the same as those in use.
     fn changed_logins(&self, config: &Config, read_file: ReadFile<'_>) -> Result<Option<Logins>, String> {
         if dynamic_logins(config) == self.logins.load().read_with {
             return Ok(None);
@@ -286,7 +288,8 @@ impl Logins {
         })
     }
 
-    /// Returns true if a key has changed. One file that cannot be read does not hold up the others.
+    /// Reloads all keytabs, and returns true if a key has changed. An unreadable file does not prevent the others from
+    /// being reloaded.
     fn reload_keytabs(&self, read_file: ReadFile<'_>) -> Result<bool, String> {
         let of_clients = self.to_brokers.iter().chain(&self.to_controllers).filter_map(|login| {
             let OutgoingLogin::Kerberos(client) = login else { return None };
@@ -302,12 +305,12 @@ fn dynamic_logins(config: &Config) -> BTreeMap<String, Secret> {
     config.dynamic_logins().into_iter().map(|(name, text)| (name, Secret(text.into_bytes()))).collect()
 }
 
-/// The listener at which this node reaches other brokers.
+/// The listener through which this node connects to other brokers.
 fn of_brokers(config: &Config) -> Option<String> {
     config.has_role("broker").then(|| config.inter_broker_listener())
 }
 
-/// The listener at which this node reaches controllers.
+/// The listener through which this node connects to controllers.
 fn of_controllers(config: &Config) -> Option<String> {
     config.broker().controller_listener_names.first().map(|name| name.to_uppercase())
 }

@@ -1,6 +1,6 @@
-//! What the settings say about logins by SASL: those of a listener's clients, and that of this process to others.
+//! The SASL settings: how clients authenticate to a listener, and how this process authenticates to others.
 //!
-//! Invariant: a mechanism that cannot do what its settings ask for is refused, never weakened.
+//! Invariant: if a mechanism cannot do what its settings require, they are rejected; security is never weakened.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -27,15 +27,16 @@ const HANDLER: &str = "sasl.server.callback.handler.class";
 #[derive(Clone, Debug)]
 pub struct EnabledMechanism {
     pub mechanism: SaslMechanism,
-    /// `connections.max.reauth.ms`: how long a login counts; `None`: as long as the connection.
+    /// `connections.max.reauth.ms`: how long an authentication stays valid. `None` means for the life of the
+    /// connection.
     pub session_max: Option<Duration>,
     pub plain_users: Arc<BTreeMap<String, Secret>>,
-    /// What OAUTHBEARER asks of tokens; `None` for other mechanisms.
+    /// The validation rules for OAUTHBEARER tokens; `None` for other mechanisms.
     pub token_rules: Option<Arc<TokenRules>>,
 }
 
 impl EnabledMechanism {
-    /// True if this is PLAIN, and has this user with this password.
+    /// True if this mechanism is PLAIN and has this user with this password.
     pub fn has_plain_user(&self, user: &str, password: &str) -> bool {
         let message = format!("\0{user}\0{password}");
         self.mechanism == SaslMechanism::Plain && plain::authenticate(&self.plain_users, message.as_bytes()).is_ok()
@@ -50,16 +51,16 @@ pub struct Login {
     pub password: Secret,
 }
 
-/// How this process logs in to others.
+/// The credentials with which this process authenticates to others.
 #[derive(Clone, Debug)]
 pub enum Credentials {
     Password(Login),
     Token(Arc<TokenSource>),
-    /// The settings do not say; the text tells what they lack.
+    /// The settings provide no credentials. The text describes what is missing.
     Missing(String),
 }
 
-/// [`Credentials`], which is exported, together with the mechanisms that were added later.
+/// Extends [`Credentials`], which is part of the public API, with the mechanisms that were added later.
 #[derive(Clone, Debug)]
 pub enum OutgoingLogin {
     Base(Arc<Credentials>),
@@ -67,7 +68,7 @@ pub enum OutgoingLogin {
 }
 
 impl OutgoingLogin {
-    /// What the settings lack, if they are incomplete.
+    /// Describes what is missing, if the settings are incomplete.
     pub(super) fn missing(&self) -> Option<&str> {
         let OutgoingLogin::Base(credentials) = self else { return None };
         if let Credentials::Missing(why) = &**credentials { Some(why) } else { None }
@@ -80,7 +81,7 @@ impl From<Credentials> for OutgoingLogin {
     }
 }
 
-/// Reads login settings, and the login file if they need it.
+/// Reads the SASL settings, and the JAAS file if they need it.
 pub struct LoginReader<'a> {
     around: Surroundings<'a>,
     file: OnceCell<Result<LoginFile, String>>,
@@ -91,7 +92,7 @@ impl<'a> LoginReader<'a> {
         LoginReader { around, file: OnceCell::new() }
     }
 
-    /// What a listener offers besides GSSAPI, in the order of `sasl.enabled.mechanisms`.
+    /// The mechanisms that a listener offers besides GSSAPI, in the order of `sasl.enabled.mechanisms`.
     pub fn mechanisms(&self, config: &Config, listener: &str) -> Result<Vec<EnabledMechanism>, String> {
         let mut mechanisms = Vec::new();
         let names = config.on_listener(listener, None).sasl_enabled_mechanisms;
@@ -104,7 +105,7 @@ impl<'a> LoginReader<'a> {
             let settings = config.on_listener(listener, Some(&name));
             let entries = self.of_listener(config, listener, &name)?;
             let handler = settings.sasl_server_callback_handler_class.as_ref().map_or("", |class| &class.0);
-            // Kafka looks only at the handler of the mechanism itself.
+            // Kafka only uses a handler that is set for the mechanism itself.
             if !handler.is_empty() && !handles(handler, mechanism) && config.is_set_on(listener, Some(&name), HANDLER) {
                 return Err(format!("Listener {listener}: {HANDLER}={handler} does not support {mechanism}"));
             }
@@ -118,7 +119,7 @@ impl<'a> LoginReader<'a> {
                 );
                 token_rules = Some(Arc::new(rules.map_err(|why| format!("Listener {listener}: {why}"))?));
             }
-            // Of two entries with one user the first counts.
+            // If two entries define the same user, the first one wins.
             let plain = entries.iter().rev().filter(|entry| entry.module == LoginModule::Plain);
             mechanisms.push(EnabledMechanism {
                 mechanism,
@@ -152,7 +153,7 @@ impl<'a> LoginReader<'a> {
         read().map(Some).map_err(|why| if is_default { why + &hint } else { why })
     }
 
-    /// How this node logs in to a listener of other nodes.
+    /// How this node authenticates to a listener of other nodes.
     pub fn of_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<OutgoingLogin, String> {
         let told = |why: String| {
             format!(
@@ -162,7 +163,7 @@ impl<'a> LoginReader<'a> {
         };
         let settings = config.on_listener(listener, Some(mechanism_name));
         let login = if mechanism_name == GSSAPI {
-            // A node that is alone needs no KDC, so an error is fatal only where `Missing` is.
+            // A standalone node needs no KDC, so an error here is fatal only where `Missing` is fatal.
             let entries = self.of_listener(config, listener, GSSAPI);
             let entries =
                 entries.map_err(|_| told("GSSAPI is the default mechanism, but has no JAAS configuration".into()))?;
@@ -181,7 +182,7 @@ impl<'a> LoginReader<'a> {
         })
     }
 
-    /// How a command logs in.
+    /// How a CLI command authenticates.
     pub fn of_client(&self, settings: &BrokerSettings, mechanism_name: &str) -> Result<OutgoingLogin, String> {
         let mechanism = (mechanism_name != GSSAPI).then(|| mechanism(mechanism_name)).transpose();
         let mechanism = mechanism.map_err(|why| format!("sasl.mechanism: {why}"))?;
@@ -211,7 +212,7 @@ impl<'a> LoginReader<'a> {
         entries: &[LoginEntry],
     ) -> Result<Credentials, String> {
         let of = |module: LoginModule| entries.iter().filter(move |entry| entry.module == module);
-        // Kafka takes the user of either module for either mechanism.
+        // Kafka accepts the user from either module for either mechanism.
         let mut candidates = match mechanism {
             SaslMechanism::Plain => of(LoginModule::Plain).chain(of(LoginModule::Scram)),
             SaslMechanism::Scram(_) => of(LoginModule::Scram).chain(of(LoginModule::Plain)),
@@ -242,8 +243,8 @@ impl<'a> LoginReader<'a> {
         ))
     }
 
-    /// The login modules of a mechanism on a listener: that of the settings, else those of the file, which serve all
-    /// mechanisms.
+    /// The login modules for a mechanism on a listener: the one in its `sasl.jaas.config`, or else those in the JAAS
+    /// file, which apply to all mechanisms.
     fn of_listener(&self, config: &Config, listener: &str, mechanism: &str) -> Result<Vec<LoginEntry>, String> {
         let is_own = config.is_set_on(listener, Some(mechanism), JAAS_CONFIG);
         match config.on_listener(listener, Some(mechanism)).sasl_jaas_config.filter(|_| is_own) {
@@ -258,7 +259,7 @@ impl<'a> LoginReader<'a> {
         }
     }
 
-    /// The first of these sections that the login file has.
+    /// The first of these sections that exists in the JAAS file.
     fn section(&self, names: &[&str]) -> Result<Option<Vec<LoginEntry>>, String> {
         let Some(path) = self.around.java.login_file() else { return Ok(None) };
         let refused = |why: &str| format!("JAAS file {path} (java.security.auth.login.config): {why}");
@@ -289,7 +290,7 @@ fn not_found(listener: &str, mechanism: &str) -> String {
     )
 }
 
-/// True if this one of Kafka's handlers is made for the mechanism.
+/// True if this Kafka callback handler class supports the mechanism.
 fn handles(class: &str, mechanism: SaslMechanism) -> bool {
     class.contains(match mechanism {
         SaslMechanism::Plain => ".plain.",
@@ -298,7 +299,7 @@ fn handles(class: &str, mechanism: SaslMechanism) -> bool {
     })
 }
 
-/// The mechanism with this name, or what to do instead.
+/// The mechanism with this name. The error lists the supported mechanisms.
 fn mechanism(name: &str) -> Result<SaslMechanism, String> {
     SaslMechanism::named(name).ok_or_else(|| {
         let built_in = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");

@@ -1,13 +1,13 @@
-//! The rules that make a principal of the distinguished name in a certificate (`ssl.principal.mapping.rules`, KIP-371).
+//! The rules that map a certificate's distinguished name to a principal (`ssl.principal.mapping.rules`, KIP-371).
 //!
-//! Invariant: a rule gives the name that it gives in Kafka, or it is refused when it is read.
+//! Invariant: a rule produces the same name as in Kafka, or it is rejected when it is parsed.
 
 use ottla_config::{JavaPattern, Replacement};
 
-/// One rule: the first whose pattern is the whole name makes the principal.
+/// One mapping rule. The first rule whose pattern matches the whole name determines the principal.
 #[derive(Clone, Debug)]
 enum MappingRule {
-    /// The distinguished name itself.
+    /// Uses the distinguished name unchanged.
     Default,
     Pattern {
         pattern: Box<JavaPattern>,
@@ -43,7 +43,7 @@ impl PrincipalMapping {
         }
     }
 
-    /// The principal's name; `None` if no rule fits, or if it cannot be told whether one does.
+    /// The principal's name; `None` if no rule matches, or if a rule cannot be evaluated.
     pub fn name(&self, distinguished_name: &str) -> Option<String> {
         for rule in &self.0 {
             let MappingRule::Pattern { pattern, replacement, letters } = rule else {
@@ -62,7 +62,7 @@ impl PrincipalMapping {
     }
 }
 
-/// The first rule of a text, and what is behind it.
+/// Parses the first rule, and returns it with the remaining text.
 fn rule(text: &str) -> Result<(MappingRule, &str), String> {
     let Some(body) = text.strip_prefix("RULE:") else {
         let (word, left) = text.split_once(',').unwrap_or((text, ""));
@@ -86,7 +86,7 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
     Ok((MappingRule::Pattern { pattern: Box::new(pattern), replacement, letters }, left))
 }
 
-/// The text before the next slash without a backslash, and what is behind it.
+/// Splits the text at the next unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
     text.split_once(|letter| {
@@ -96,8 +96,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Reads `$1`, `${name}` and escapes. If `is_lenient`, as in Kafka's rules for certificates, the number of a missing
-/// group is literal text, unless the pattern has no group at all.
+/// Parses a replacement with `$1`, `${name}` and escapes. If `is_lenient`, as in Kafka's rules for certificates, a
+/// reference to a missing group number is literal text, unless the pattern has no groups at all.
 pub(super) fn replacement(text: &str, pattern: &JavaPattern, is_lenient: bool) -> Option<Vec<Replacement>> {
     let mut parts = Vec::new();
     let mut letters = text.chars().peekable();

@@ -1,7 +1,9 @@
-//! Reads what settings say about TLS, with the files that they name.
+//! Reads the TLS settings and the files that they name.
 //!
-//! Settings are Kafka's (`ssl.*`). A store is either a file or, in PEM, the settings themselves. Invariant: the
-//! authorities of the system are trusted only if no setting and no option of Java speaks of a trust store.
+//! The settings are Kafka's (`ssl.*`). A store is either a file or inline PEM in the settings.
+//!
+//! Invariant: the system's certificate authorities are trusted only if no setting or Java system property mentions a
+//! trust store.
 
 use std::io;
 
@@ -16,14 +18,14 @@ use ottla_config::{BrokerSettings, Config, JavaOptions, Password, SecurityProtoc
 /// Reads a file by its path.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 
-/// What settings refer to.
+/// Access to the Java system properties and files that settings refer to.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
     pub java: &'a JavaOptions,
     pub read_file: ReadFile<'a>,
 }
 
-/// Which end of connections the settings are read for.
+/// The side of a connection that the settings are read for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     Listener(ClientCertificates),
@@ -33,7 +35,7 @@ pub enum End {
 const LOCATION: &str = "ssl.truststore.location";
 const INLINE: &str = "ssl.truststore.certificates";
 
-/// What the settings of a listener say about TLS, for the listener itself or for connections to it.
+/// Reads a listener's TLS settings, either for the listener itself or for connections to it.
 pub fn material_of(
     config: &Config,
     listener: &str,
@@ -41,7 +43,7 @@ pub fn material_of(
     read_file: ReadFile<'_>,
 ) -> Result<TlsMaterial, String> {
     let settings = config.on_listener(listener, None);
-    // Where clients log in by SASL, only the setting of the listener itself asks for certificates.
+    // On a SASL listener, client certificates are requested only if the listener-specific setting says so.
     let has_sasl = config.protocol_of(listener).is_some_and(SecurityProtocol::has_sasl);
     let end = match is_listening {
         true if has_sasl && !config.is_set_on(listener, None, "ssl.client.auth") => {
@@ -53,7 +55,7 @@ pub fn material_of(
     read(&settings, end, Surroundings { java: config.java(), read_file })
 }
 
-/// Everything about TLS for one end. The error names the setting.
+/// Reads all TLS settings and files for one side of a connection. The error names the setting.
 pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Result<TlsMaterial, String> {
     let mut reader = MaterialReader { settings, around, seen: Vec::new() };
     let identity = reader.identity()?;
@@ -84,14 +86,14 @@ fn protocols(settings: &BrokerSettings) -> Vec<String> {
     if protocols.is_empty() {
         protocols = vec!["TLSv1.2".into(), "TLSv1.3".into()];
     }
-    // It is the highest one that is offered.
+    // `ssl.protocol` is the highest version that is offered.
     if settings.ssl_protocol.eq_ignore_ascii_case("TLSv1.2") && protocols.iter().any(|one| one == "TLSv1.2") {
         protocols.retain(|protocol| protocol != "TLSv1.3");
     }
     protocols
 }
 
-/// Refuses options with which Java would keep out certificates that are accepted here.
+/// Rejects Java options that would make Java reject certificates that Ottla accepts.
 fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
     const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
     const PROPERTIES: &str = "java.security.properties";
@@ -99,7 +101,7 @@ fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
         return Err(format!("-D{REVOCATION} is set, but certificate revocation checking is not supported"));
     }
     let path = around.java.value(PROPERTIES).map(|named| named.trim_start_matches('='));
-    // Java goes on without a file that it cannot read.
+    // Java ignores the file if it cannot read it.
     let bytes = path.and_then(|path| (around.read_file)(file_of_url(path).unwrap_or(path)).ok()).unwrap_or_default();
     let entries = parse_properties(&String::from_utf8_lossy(&bytes)).unwrap_or_default();
     match ["jdk.certpath.disabledAlgorithms", "jdk.tls.disabledAlgorithms"]
@@ -111,14 +113,14 @@ fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
     }
 }
 
-/// Collects what is read, because certificates are renewed when it changes.
+/// Reads TLS material and records its contents, because certificates are reloaded when the contents change.
 struct MaterialReader<'a> {
     settings: &'a BrokerSettings,
     around: Surroundings<'a>,
     seen: Vec<Vec<u8>>,
 }
 
-/// An empty value takes back, for one listener, what is set for all.
+/// Treats an empty value as unset. This lets one listener clear a setting that applies to all listeners.
 fn filled(text: Option<&str>) -> Option<&str> {
     text.filter(|text| !text.is_empty())
 }
@@ -133,7 +135,7 @@ fn secret(text: &str) -> Secret {
 
 impl MaterialReader<'_> {
     fn file(&mut self, key: &str, path: &str) -> Result<Vec<u8>, String> {
-        // A text in PEM that was given for a path may hold a key.
+        // PEM content that was given instead of a path may contain a private key.
         let shown = if path.contains("-BEGIN ") { "(hidden: the value is PEM content, not a path)" } else { path };
         let bytes = (self.around.read_file)(path).map_err(|why| format!("{key}={shown}: {why}"))?;
         self.seen.push(bytes.clone());
@@ -165,7 +167,7 @@ impl MaterialReader<'_> {
         }
     }
 
-    /// `is_used`: this end checks the certificates of the other one.
+    /// Reads the trusted certificates. `is_used` is true if this side verifies the peer's certificates.
     fn trusted(&mut self, is_used: bool) -> Result<Vec<CertificateDer<'static>>, String> {
         const OF_JAVA: &str = "javax.net.ssl.trustStore";
         let settings = self.settings;
@@ -181,7 +183,7 @@ impl MaterialReader<'_> {
                 self.seen.push(text.into());
                 stores::pem_certificates(text).map_err(|why| format!("{INLINE}: {why}"))
             }
-            // Java opens a store without its password, and finds nothing in it.
+            // Java can open a store without its password, and then treats it as empty.
             (None, Some(path)) if !is_used && password.is_none() => {
                 Ok(stores::certificates(&self.file(LOCATION, path)?, None).unwrap_or_default())
             }

@@ -1,4 +1,5 @@
-//! The names in a certificate: its holder's distinguished name as Java writes it (RFC 2253), and the hosts it is for.
+//! The names in a certificate: the subject's distinguished name in Java's format (RFC 2253), and the hosts that it is
+//! valid for.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,14 +9,14 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::der;
 
-/// The fields of a certificate.
+/// Parses a DER certificate.
 pub fn parsed(certificate: &[u8]) -> Result<X509Certificate<'_>, String> {
     X509Certificate::from_der(certificate)
         .map(|(_, parsed)| parsed)
         .map_err(|why| format!("malformed certificate: {why}"))
 }
 
-/// The distinguished name of the holder of a certificate.
+/// The distinguished name of a certificate's subject.
 pub fn distinguished_name(certificate: &[u8]) -> Result<String, String> {
     let mut parts: Vec<String> = Vec::new();
     for relative in parsed(certificate)?.subject().iter() {
@@ -35,7 +36,7 @@ pub fn distinguished_name(certificate: &[u8]) -> Result<String, String> {
     Ok(parts.join(","))
 }
 
-/// The alternative names of the holder of a certificate, each with its kind.
+/// A certificate's subject alternative names, each with its type.
 pub fn alternative_names(certificate: &[u8]) -> Result<BTreeSet<String>, String> {
     let parsed = parsed(certificate)?;
     let extension =
@@ -44,8 +45,8 @@ pub fn alternative_names(certificate: &[u8]) -> Result<BTreeSet<String>, String>
     Ok(names.map(|name| name.to_string()).collect())
 }
 
-/// True if a certificate is one of this host. Without DNS names its common name counts, as in Java: `keytool` makes
-/// certificates without an extension.
+/// True if the certificate is valid for this host. As in Java, the common name is used if there are no DNS names,
+/// because `keytool` creates certificates without that extension.
 pub fn is_of_host(certificate: &[u8], host: &str) -> bool {
     let Ok(parsed) = parsed(certificate) else { return false };
     let Ok(extension) = parsed.subject_alternative_name() else { return false };
@@ -68,7 +69,7 @@ pub fn is_of_host(certificate: &[u8], host: &str) -> bool {
     hosts.iter().any(|pattern| stands_for(&pattern.to_ascii_lowercase(), &host))
 }
 
-/// A star in the first label stands for any part of that label.
+/// Matches a host name against a pattern. A `*` in the first label matches any part of that label.
 fn stands_for(pattern: &str, host: &str) -> bool {
     let (Some((label, domain)), Some((own_label, own_domain))) = (pattern.split_once('.'), host.split_once('.')) else {
         return pattern == host;
@@ -100,7 +101,7 @@ fn tag(value: &Any<'_>) -> u8 {
     value.header.tag().0 as u8
 }
 
-/// The keyword of an attribute, or its number if RFC 2253 has none.
+/// An attribute's keyword, or its OID if RFC 2253 defines no keyword.
 fn keyword(id: &str) -> Result<String, String> {
     const KEYWORDS: [(&str, &str); 9] = [
         ("2.5.4.3", "CN"),

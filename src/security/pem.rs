@@ -1,6 +1,6 @@
-//! Text in PEM, however it was pasted: with or without line ends, indented, or with `\n` written out.
+//! Parses PEM text however it was pasted: with or without line breaks, indented, or with literal `\n` escapes.
 //!
-//! Invariant: errors show nothing of the text, which may hold a key.
+//! Invariant: errors never include the text, because it may contain a key.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -8,19 +8,20 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 const BEGIN: &str = "-BEGIN ";
 const END: &str = "-END ";
 
-/// What stands between a `BEGIN` and its `END`.
+/// The content between a `BEGIN` line and its `END` line.
 pub struct PemBlock {
-    /// Such as `CERTIFICATE`.
+    /// The block's label, such as `CERTIFICATE`.
     pub label: String,
     pub bytes: Vec<u8>,
 }
 
-/// The text of a file, if it is in PEM.
+/// The text of a file, if it is in PEM format.
 pub fn text(bytes: &[u8]) -> Option<String> {
     ottla_config::decode(bytes).ok().filter(|text| text.contains(BEGIN))
 }
 
-/// The blocks whose label ends with `kind`. Whatever stands between blocks is a comment, and so is a block behind `#`.
+/// The blocks whose label ends with `kind`. Text between blocks is ignored, and so is a block that is commented out
+/// with `#`.
 pub fn blocks(text: &str, kind: &str) -> Result<Vec<PemBlock>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;

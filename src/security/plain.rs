@@ -1,12 +1,12 @@
-//! PLAIN (RFC 4616): user and password in one message.
+//! SASL/PLAIN (RFC 4616): the user name and password in one message.
 //!
-//! Sentences are Kafka's (`PlainSaslServer`), because clients print them.
+//! The error messages are Kafka's (`PlainSaslServer`), because clients print them.
 
 use std::collections::BTreeMap;
 
 use super::{Secret, same_secret};
 
-/// The user that a message proves; the error is for the client.
+/// Verifies a PLAIN message and returns the authenticated user. The error is for the client.
 pub fn authenticate(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<String, String> {
     let failed = |why: &str| Err(format!("Authentication failed: {why}"));
     let text = String::from_utf8_lossy(message);
@@ -20,11 +20,11 @@ pub fn authenticate(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<
     if password.is_empty() {
         return failed("password not specified");
     }
-    // A user who does not exist takes as long as one who does.
+    // Checking an unknown user takes as long as checking an existing one.
     let known = users.get(user);
     let none = Secret::default();
     let expected = &known.unwrap_or(&none).0;
-    // Java reads the UTF-8 of a properties file as Latin-1, so its clients send each byte of an `ä` as a letter.
+    // Java reads a UTF-8 properties file as Latin-1, so Java clients send each byte of an `ä` as a separate character.
     let of_java: String = expected.iter().copied().map(char::from).collect();
     if !(same_secret(password.as_bytes(), expected) | same_secret(password.as_bytes(), of_java.as_bytes()))
         || known.is_none()

@@ -1,24 +1,24 @@
-//! Roles and groups as ACLs spell them: the types of their principals, and the ACL that makes a member. Pure.
+//! How roles and groups are encoded in ACLs: their principal types, and the ACL that grants role membership. Pure.
 //!
 //! A role has the ACLs of the principal `Role:name`. Its members are the resources of the ACLs of `Members:name`.
 //!
-//! Invariant: a membership counts only beside its mark. No request can name a mark, so an ACL that a release without
-//! roles has stored gives nobody a role.
+//! Invariant: a membership takes effect only together with its marker ACL. No request can name a marker, so an ACL
+//! stored by a release without roles never grants a role.
 
 use crate::acl::{Acl, AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD};
 
 pub const USER: &str = "User";
-/// A group of an identity provider, not one of consumers.
+/// The principal type of an identity provider's group, as opposed to a consumer group.
 pub const GROUP: &str = "Group";
 pub const ROLE: &str = "Role";
 /// Means the same as [`ROLE`], so that ACLs from Redpanda work.
 pub const REDPANDA_ROLE: &str = "RedpandaRole";
 pub const MEMBERS: &str = "Members";
 
-/// CreateAcls takes it for a malformed range of addresses, and it covers no address.
+/// The host of a marker ACL. CreateAcls treats it as a malformed address range, and it matches no address.
 const MARK_HOST: &str = "ottla/in-force";
 
-/// That a user or a group has a role.
+/// The membership of a user or group in a role.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RoleMembership {
     pub role: String,
@@ -27,7 +27,7 @@ pub struct RoleMembership {
 }
 
 impl RoleMembership {
-    /// The error says which of the two names cannot be used.
+    /// Validates the role and member names. The error says which of them is invalid.
     pub fn new(role: &str, member: &str) -> Result<RoleMembership, String> {
         check_role_name(role)?;
         match member.split_once(':') {
@@ -40,12 +40,12 @@ impl RoleMembership {
         }
     }
 
-    /// What an ACL says, if it has the form of a membership.
+    /// The membership that an ACL describes, if it has the form of a membership ACL.
     pub fn of_acl(pattern: &ResourcePattern, rule: &AclRule) -> Option<RoleMembership> {
         RoleMembership::with_host(pattern, rule, WILDCARD)
     }
 
-    /// The membership of which this ACL is the mark.
+    /// The membership for which this ACL is the marker, if any.
     pub fn of_mark(pattern: &ResourcePattern, rule: &AclRule) -> Option<RoleMembership> {
         RoleMembership::with_host(pattern, rule, MARK_HOST)
     }
@@ -62,7 +62,8 @@ impl RoleMembership {
         }
     }
 
-    /// What the controller stores beside it. As an ACL it also stays in the snapshots of an older release.
+    /// The marker ACL that the controller stores alongside the membership ACL. Because it is an ACL, an older release
+    /// also preserves it in its snapshots.
     pub fn mark(&self) -> Acl {
         let mut mark = self.acl();
         mark.rule.host = MARK_HOST.into();
@@ -83,17 +84,18 @@ pub fn role_of(principal: &str) -> Option<&str> {
     principal.split_once(':').filter(|(kind, _)| [ROLE, REDPANDA_ROLE].contains(kind)).map(|(_, name)| name)
 }
 
-/// True for the principal of a role, of its members or of a group: many clients have it, and none logs in as it.
+/// True for the principal of a role, of a role's members or of a group. Many clients share such a principal, and none
+/// authenticates as it.
 pub fn is_collective(principal: &str) -> bool {
     matches!(principal.split_once(':'), Some((GROUP | ROLE | REDPANDA_ROLE | MEMBERS, _)))
 }
 
-/// Refuses what cannot be the name of a role.
+/// Rejects an invalid role name.
 pub fn check_role_name(name: &str) -> Result<(), String> {
     is_single(name).then_some(()).ok_or_else(|| format!("Invalid role name '{name}'"))
 }
 
-/// Refuses an ACL about roles or groups that would not do what it seems to say.
+/// Rejects a role or group ACL that would not have the effect that it appears to have.
 pub fn check_acl(Acl { pattern, rule }: &Acl) -> Result<(), String> {
     match rule.principal.split_once(':') {
         Some((MEMBERS, role)) if RoleMembership::of_acl(pattern, rule).is_none() => {

@@ -11,7 +11,7 @@ use super::{Secret, scram};
 
 /// The reason for rejecting a wrong password or an unknown user, in the words of Kafka's PLAIN server.
 pub const WRONG_CREDENTIALS: &str = "Invalid username or password";
-/// The same for SCRAM.
+/// The reason for rejecting wrong SCRAM credentials or an unknown SCRAM user.
 pub const WRONG_SCRAM_CREDENTIALS: &str = "wrong password, unknown user, or expired delegation token";
 
 /// A SASL mechanism.
@@ -68,7 +68,7 @@ pub struct SaslInput {
 pub enum SaslExchange {
     Plain(Arc<BTreeMap<String, Secret>>),
     Scram(Box<ScramServer>),
-    /// Without rules every token is refused.
+    /// Without validation rules, every token is rejected.
     OAuthBearer(Option<BearerServer>),
 }
 
@@ -79,9 +79,9 @@ pub enum SaslStep {
     /// The client is authenticated as this user.
     Done {
         user: String,
-        /// True if `user` is the id of a delegation token, with which the client logs in as its owner.
+        /// True if `user` is the id of a delegation token, with which the client authenticates as the token's owner.
         is_token: bool,
-        /// The groups that a token of an identity provider names.
+        /// The groups listed in the identity provider's token.
         groups: Vec<String>,
         answer: Vec<u8>,
         /// When the client's credential expires, in milliseconds since 1970.

@@ -1,11 +1,12 @@
 //! SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677): credentials, and both sides of the exchange.
 //!
-//! A password never travels: both sides prove that they know something derived from it. Two places differ from Kafka.
-//! A user that does not exist is refused at the same step as a wrong password, with a salt that stays the same. And a
-//! final message of librdkafka up to 2.6.0, which repeats the client's nonce, is accepted: the nonce that this side
-//! drew is in it all the same.
+//! The password is never sent: both sides prove that they know a value derived from it.
 //!
-//! Invariant: what is signed are the texts as they travelled.
+//! There are two differences from Kafka. An unknown user is rejected at the same step as a wrong password, and always
+//! gets the same salt. Also, the final message of librdkafka up to 2.6.0, which repeats the client's nonce, is
+//! accepted, because it still contains the server's nonce.
+//!
+//! Invariant: signatures cover the messages exactly as they were sent.
 
 use std::num::NonZeroU32;
 
@@ -15,11 +16,11 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::{Secret, same_secret};
 
-/// The fewest iterations that clients accept, and the most that may be stored (`ScramControlManager`).
+/// The minimum iteration count that clients accept, and the maximum that may be stored (`ScramControlManager`).
 pub const ITERATIONS_MIN: i32 = 4096;
 pub const ITERATIONS_MAX: i32 = 16384;
 
-/// The two mechanisms.
+/// The two SCRAM mechanisms.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ScramMechanism {
     Sha256 = 1,
@@ -27,7 +28,7 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// The number in requests and records.
+    /// The numeric code used in requests and records.
     pub const fn code(self) -> i8 {
         self as i8
     }
@@ -36,7 +37,7 @@ impl ScramMechanism {
         [ScramMechanism::Sha256, ScramMechanism::Sha512].into_iter().find(|mechanism| mechanism.code() == code)
     }
 
-    /// The name in SASL.
+    /// The SASL mechanism name.
     pub const fn name(self) -> &'static str {
         match self {
             ScramMechanism::Sha256 => "SCRAM-SHA-256",
@@ -66,7 +67,7 @@ impl ScramMechanism {
         digest::digest(self.digest(), bytes).as_ref().to_vec()
     }
 
-    /// The password as both sides use it.
+    /// Derives the salted password that both sides use.
     pub fn salted_password(self, password: &[u8], salt: &[u8], iterations: i32) -> Secret {
         let algorithm = match self {
             ScramMechanism::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -79,7 +80,7 @@ impl ScramMechanism {
     }
 }
 
-/// What a broker keeps of a password.
+/// The credential that a broker stores instead of a password.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScramCredential {
     pub salt: Vec<u8>,
@@ -89,7 +90,7 @@ pub struct ScramCredential {
 }
 
 impl ScramCredential {
-    /// The credential of a salted password.
+    /// Derives the credential from a salted password.
     pub fn new(mechanism: ScramMechanism, salted_password: &Secret, salt: Vec<u8>, iterations: i32) -> ScramCredential {
         let client_key = mechanism.sign(&salted_password.0, b"Client Key");
         let server_key = mechanism.sign(&salted_password.0, b"Server Key");
@@ -97,14 +98,14 @@ impl ScramCredential {
         ScramCredential { salt, stored_key, server_key: Secret(server_key), iterations }
     }
 
-    /// The credential of a delegation token. It looks like that of a token that does not exist.
+    /// The credential of a delegation token. It looks the same as that of a token that does not exist.
     pub fn of_token(mechanism: ScramMechanism, id: &str, password: &str, disguise: &Secret) -> ScramCredential {
         let salt = salt(id, disguise);
         let salted = mechanism.salted_password(password.as_bytes(), &salt, ITERATIONS_MIN);
         ScramCredential::new(mechanism, &salted, salt, ITERATIONS_MIN)
     }
 
-    /// Stands for a user that does not exist: no password fits, and the salt is the same every time.
+    /// A fake credential for an unknown user: no password matches it, and its salt is the same every time.
     fn of_unknown_user(mechanism: ScramMechanism, user: &str, disguise: &Secret) -> ScramCredential {
         let salt = salt(user, disguise);
         let key = Secret(mechanism.sign(&disguise.0, &salt));
@@ -112,17 +113,17 @@ impl ScramCredential {
     }
 }
 
-/// A user and a password that came in the clear, as by HTTP's Basic, beside the credential that they must fit.
+/// A password that was received in plaintext, as in HTTP Basic authentication, and the credential that it must match.
 pub struct PasswordClaim {
     mechanism: ScramMechanism,
     password: Secret,
     credential: ScramCredential,
-    /// Equal for claims with the same password and credential. It tells neither without the key of this process.
+    /// Equal for claims with the same password and credential. It reveals neither without this process's key.
     pub fingerprint: Vec<u8>,
 }
 
 impl PasswordClaim {
-    /// A user without a `credential` takes as long to refuse as one with the wrong password.
+    /// Rejecting a user without a `credential` takes as long as rejecting a wrong password.
     pub fn new(
         mechanism: ScramMechanism,
         (user, password): (&str, &str),
@@ -134,7 +135,7 @@ impl PasswordClaim {
         PasswordClaim { mechanism, password: Secret(password.into()), credential, fingerprint }
     }
 
-    /// Derives the key, which takes milliseconds.
+    /// True if the password matches. This derives the key, which takes milliseconds.
     pub fn is_right(&self) -> bool {
         let ScramCredential { salt, iterations, stored_key, .. } = &self.credential;
         let salted = self.mechanism.salted_password(&self.password.0, salt, *iterations);
@@ -142,7 +143,7 @@ impl PasswordClaim {
     }
 }
 
-/// A salt that only depends on the name, for as long as the process lives.
+/// A salt that depends only on the name, for the lifetime of the process.
 fn salt(name: &str, disguise: &Secret) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &disguise.0), name.as_bytes()).as_ref().to_vec()
 }
@@ -152,11 +153,11 @@ fn salt(name: &str, disguise: &Secret) -> Vec<u8> {
 pub struct ScramUser {
     /// The name of a user, or the id of a delegation token.
     pub name: String,
-    /// True for a delegation token, with which the client logs in as its owner (KIP-48).
+    /// True for a delegation token, with which the client authenticates as the token's owner (KIP-48).
     pub is_token: bool,
 }
 
-/// The side of the broker.
+/// The server side of a SCRAM exchange.
 pub struct ScramServer {
     mechanism: ScramMechanism,
     /// Random text without a comma.
@@ -166,27 +167,27 @@ pub struct ScramServer {
     sent: Option<FirstMessages>,
 }
 
-/// What was said before the client's last message.
+/// The state of the exchange before the client's final message.
 struct FirstMessages {
     user: ScramUser,
     credential: ScramCredential,
-    /// Both first messages with the comma between them and behind them.
+    /// The client-first and server-first messages, each followed by a comma.
     signed: String,
     client_nonce: String,
-    /// The head of the client's first message, which the last one repeats.
+    /// The GS2 header of the client's first message, which its final message repeats.
     head: String,
 }
 
-/// What follows from a message of the client.
+/// The result of processing a message from the client.
 #[derive(PartialEq, Eq, Debug)]
 pub enum ScramStep {
-    /// The exchange goes on with this answer.
+    /// The exchange continues with this response.
     Challenge(Vec<u8>),
-    /// The client is this user; the answer proves that the broker knows the credential.
+    /// The client is authenticated as this user. The response proves that the broker knows the credential.
     Done { user: ScramUser, answer: Vec<u8> },
 }
 
-/// The client is refused, for a reason that it must not be told.
+/// The reason for rejecting a client. It must not be sent to the client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScramRefusal(pub &'static str);
 
@@ -195,7 +196,7 @@ impl ScramServer {
         ScramServer { mechanism, nonce, disguise, sent: None }
     }
 
-    /// Takes a message of the client. `credential` looks a user up.
+    /// Processes a message from the client. `credential` looks up a user's credential.
     pub fn receive(
         &mut self,
         message: &[u8],
@@ -214,7 +215,7 @@ impl ScramServer {
         credential: impl Fn(&ScramUser) -> Option<ScramCredential>,
     ) -> Result<ScramStep, ScramRefusal> {
         let malformed = ScramRefusal("malformed client-first message");
-        // `n,` says that the client binds no channel; then comes the name it wants to act as, if any.
+        // `n,` means that the client does not use channel binding. The authorization ID follows, if there is one.
         if text.starts_with("p=") || text.starts_with("y,") {
             return Err(ScramRefusal("channel binding is not supported"));
         }
@@ -275,13 +276,13 @@ impl ScramServer {
     }
 }
 
-/// The side of a broker that logs in to another one.
+/// The client side of a SCRAM exchange, used by a broker that authenticates to another.
 pub struct ScramClient {
     mechanism: ScramMechanism,
     password: Secret,
     bare: String,
     nonce: String,
-    /// What the other side must answer at the end.
+    /// The signature that the server must send in its final message.
     expected: Option<Vec<u8>>,
 }
 
@@ -291,12 +292,12 @@ impl ScramClient {
         ScramClient { mechanism, password, bare, nonce, expected: None }
     }
 
-    /// The first message.
+    /// The client-first message.
     pub fn first(&self) -> Vec<u8> {
         format!("n,,{}", self.bare).into_bytes()
     }
 
-    /// The last message, from the answer to the first.
+    /// Builds the client-final message from the server-first message.
     pub fn last(&mut self, response: &[u8]) -> Result<Vec<u8>, String> {
         let malformed = || "the server's first SCRAM message is malformed".to_owned();
         let response = std::str::from_utf8(response).map_err(|_| malformed())?;
@@ -323,7 +324,7 @@ impl ScramClient {
         Ok(format!("{unproven},p={}", BASE64.encode(proof)).into_bytes())
     }
 
-    /// Checks that the other side knows the credential.
+    /// Verifies that the server knows the credential.
     pub fn verify(&self, response: &[u8]) -> Result<(), String> {
         let signature = response.strip_prefix(b"v=").and_then(|signature| BASE64.decode(signature).ok());
         match (signature, &self.expected) {
@@ -337,7 +338,7 @@ fn is_true(text: &str) -> bool {
     text.eq_ignore_ascii_case("true")
 }
 
-/// A name in a message: `=2C` is a comma and `=3D` an equals sign.
+/// Decodes a name in a SCRAM message: `=2C` is a comma and `=3D` an equals sign.
 fn name(text: &str) -> Option<String> {
     let mut name = String::with_capacity(text.len());
     let mut parts = text.split('=');

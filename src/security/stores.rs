@@ -1,7 +1,8 @@
-//! Keys and certificates in the forms that Kafka takes: PEM, PKCS12, JKS and JCEKS.
+//! Reads keys and certificates in the formats that Kafka accepts: PEM, PKCS12, JKS and JCEKS.
 //!
-//! The bytes say which form a store has, as in Java, where `ssl.keystore.type` matters for PEM only. Invariant: errors
-//! never show a password or a key.
+//! A store's format is detected from its contents, as in Java, where `ssl.keystore.type` matters only for PEM.
+//!
+//! Invariant: errors never include a password or a key.
 
 mod jks;
 mod pkcs12;
@@ -15,9 +16,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::{Secret, der, pem};
 use jks::JksEntry;
 
-/// A key with its certificate, and those of its issuers.
+/// A private key with its certificate chain.
 pub struct TlsIdentity {
-    /// The own one first.
+    /// The certificate chain, with the leaf certificate first.
     pub chain: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
 }
@@ -26,7 +27,7 @@ pub struct TlsIdentity {
 #[derive(Clone, Default, Debug)]
 pub struct StorePasswords {
     pub store: Secret,
-    /// Of the key; that of the store if it is empty.
+    /// The key's password. If it is empty, the store's password is used.
     pub key: Secret,
 }
 
@@ -57,7 +58,7 @@ pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity,
     Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }
 
-/// A key and its certificates in PEM, which may be one text.
+/// Parses a PEM key and its certificate chain. Both may be in the same text.
 pub fn pem_identity(key: &str, chain: &str, password: &Secret) -> Result<TlsIdentity, String> {
     let chain = pem_certificates(chain)?;
     let block = pem::blocks(key, "PRIVATE KEY")?.into_iter().next().ok_or("no private key found")?;
@@ -75,8 +76,8 @@ pub fn pem_identity(key: &str, chain: &str, password: &Secret) -> Result<TlsIden
     Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }
 
-/// The certificates of a trust store, which has at least one. Of an entry with a key only that key's own certificate
-/// is trusted, and none of its issuers. Without a password the bytes of JKS are taken as they are.
+/// The certificates of a trust store, which must have at least one. For a key entry, only the key's own certificate is
+/// trusted, and not its issuers. Without a password, a JKS file is read without an integrity check.
 pub fn certificates(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<CertificateDer<'static>>, String> {
     let trusted: Vec<CertificateDer<'static>> = if jks::is_one(bytes) {
         let trusted = |entry| match entry {
@@ -93,10 +94,10 @@ pub fn certificates(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<Certi
     if trusted.is_empty() { Err("no certificate found".into()) } else { Ok(trusted) }
 }
 
-/// The certificates in a text of PEM blocks, which has at least one.
+/// The certificates in a PEM text, which must have at least one.
 pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let certificate = |mut block: pem::PemBlock| {
-        // A TRUSTED CERTIFICATE has OpenSSL's notes behind it.
+        // A TRUSTED CERTIFICATE block has OpenSSL's auxiliary data after the certificate.
         let notes = der::first(&block.bytes).map_or(0, |value| value.rest.len());
         block.bytes.truncate(block.bytes.len() - notes);
         CertificateDer::from(block.bytes)
@@ -107,7 +108,8 @@ pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Stri
     }
 }
 
-/// A password that OpenSSL can take. From now on OpenSSL also knows the old ciphers that Java decrypts: DES, RC2, RC4.
+/// Converts a password to a form that OpenSSL accepts. Also enables the legacy ciphers that Java can decrypt (DES, RC2,
+/// RC4) in OpenSSL.
 fn for_openssl(password: &Secret) -> Result<&str, String> {
     static OLD_CIPHERS: LazyLock<Option<Provider>> = LazyLock::new(|| Provider::try_load(None, "legacy", true).ok());
     LazyLock::force(&OLD_CIPHERS);

@@ -1,7 +1,7 @@
 //! The JAAS options of Strimzi's OAuth library (strimzi-kafka-oauth), for its validator and its login handler.
 //!
 //! Invariants: an option that cannot be honoured is an error. As in the library, system properties and environment
-//! variables take precedence over JAAS options. Errors show no secret.
+//! variables take precedence over JAAS options. Errors never include secrets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) const LOGIN_HANDLER: &str = "JaasClientOauthLoginCallbackHandler";
 const PREFIX: &str = "oauth.";
 const EXTENSION: &str = "sasl.extension.";
 
-/// The options below are without [`PREFIX`].
+/// The supported options. All option names below omit [`PREFIX`].
 const HONOURED: &str = "access.token.is.jwt access.token.location audience check.access.token.type check.audience \
     check.issuer client.assertion.location client.credentials.grant.type client.id client.secret config.id \
     connect.timeout.seconds fail.fast fallback.username.claim fallback.username.prefix \
@@ -36,7 +36,8 @@ const FIXED: [(&str, &str); 4] = [
     ("include.accept.header", "true"),
     ("ssl.endpoint.identification.algorithm", "https"),
 ];
-/// The library's other options. They are listed so that a system property or a variable that sets one is noticed.
+/// The library's other options. They are listed so that a system property or environment variable that sets one is
+/// detected.
 const UNSUPPORTED: &str = "access.token client.assertion custom.claim.check groups.claim groups.claim.delimiter \
     introspection.endpoint.uri introspection.token.param.name max.token.expiry.seconds password.grant.password \
     password.grant.username refresh.token refresh.token.location server.bearer.token.location tokens.not.jwt \
@@ -59,7 +60,7 @@ pub struct StrimziRules {
     /// How long keys are trusted after they were fetched.
     pub(super) keys_expiry_ms: i64,
     pub(super) ignores_key_use: bool,
-    /// The options for fetching keys, so that a dynamic change of one is noticed.
+    /// The options for fetching keys, kept so that a dynamic change to any of them is detected.
     fetch_options: Vec<(String, Secret)>,
     checks_type: bool,
     /// The claims that may hold the user name, in the order in which they are tried, with their prefixes.
@@ -72,7 +73,7 @@ enum UsernameClaim {
     Path(GroupsClaim),
 }
 
-/// The options that the entry, a system property or a variable sets, without [`PREFIX`].
+/// The options set by the JAAS entry, a system property or an environment variable, without [`PREFIX`].
 fn given_options(entry: &LoginEntry, around: Surroundings<'_>) -> BTreeMap<String, String> {
     let own = entry.texts().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)));
     let mut values: BTreeMap<_, _> = own.collect();
@@ -86,7 +87,7 @@ fn given_options(entry: &LoginEntry, around: Surroundings<'_>) -> BTreeMap<Strin
     values
 }
 
-/// The name of an option that is set for this entry, in any way.
+/// The name of any Strimzi option that is set for this entry, from any source.
 pub(super) fn any_option(entry: &LoginEntry, around: Surroundings<'_>) -> Option<String> {
     given_options(entry, around).into_keys().next().map(|name| format!("{PREFIX}{name}"))
 }
@@ -110,7 +111,7 @@ impl<'a> StrimziOptions<'a> {
         Ok(StrimziOptions { values, around })
     }
 
-    /// The URL of the JWKS, the way to it, and the interval at which it is fetched.
+    /// The JWKS URL, its connection settings, and the refresh interval.
     pub fn keys(&self) -> Result<(String, WebAccess, Duration), String> {
         let (url, access) = self.url("jwks.endpoint.uri")?;
         if access.tls.is_none() && self.values.keys().any(|name| name.starts_with("ssl.truststore.")) {
@@ -226,7 +227,7 @@ impl<'a> StrimziOptions<'a> {
 }
 
 impl StrimziRules {
-    /// The errors of this and of `user` are for the log.
+    /// Checks that the token's type is `Bearer`. The errors of this method and of `user` are for the log.
     pub(super) fn check_type(&self, claims: &Value) -> Result<(), String> {
         if self.checks_type && claims.get("typ").or(claims.get("token_type")).is_none_or(|kind| kind != "Bearer") {
             return Err(format!(
@@ -246,7 +247,7 @@ impl StrimziRules {
                 Some(Value::String(name)) if matches!(claim, UsernameClaim::Path(_)) => ottla_config::trim(name).into(),
                 Some(Value::String(name)) => name.clone(),
                 Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
-                // The library would give all such tokens the one user "null".
+                // The library would map all such tokens to the same user, "null".
                 Some(Value::Null) if matches!(claim, UsernameClaim::Name(_)) => {
                     return Err("the token's user name claim is null".into());
                 }
@@ -260,7 +261,7 @@ impl StrimziRules {
     }
 }
 
-/// The name of a SASL extension in a JAAS option of Strimzi's.
+/// The name of the SASL extension that a Strimzi JAAS option sets.
 pub(super) fn extension_name(option: &str) -> Option<&str> {
     option.strip_prefix(PREFIX)?.strip_prefix(EXTENSION)
 }

@@ -1,7 +1,9 @@
 //! TLS for listeners and for connections to other nodes.
 //!
-//! Both hold what new connections use, and take other certificates while they run; connections that are open keep
-//! theirs. Invariant: the settings that the certificates come from are read whole before anything is replaced.
+//! Both sides hold the configuration for new connections, and can switch certificates at runtime. Open connections keep
+//! their certificates.
+//!
+//! Invariant: the certificate settings are read completely before anything is replaced.
 
 mod record_stream;
 mod signatures;
@@ -33,10 +35,10 @@ use verifier::{ClientVerifier, ServerVerifier};
 /// The first byte of a TLS handshake.
 pub const HANDSHAKE: u8 = 0x16;
 
-/// What the settings of one listener say about TLS, with the files that they name.
+/// The TLS settings of one listener, with the contents of the files that they name.
 pub struct TlsMaterial {
     pub identity: Option<TlsIdentity>,
-    /// Empty only if no setting names a trust store: then the authorities of the system are trusted.
+    /// Empty only if no setting names a trust store, in which case the system's certificate authorities are trusted.
     pub trusted: Vec<CertificateDer<'static>>,
     /// `ssl.enabled.protocols`.
     pub protocols: Vec<String>,
@@ -50,7 +52,7 @@ pub struct TlsMaterial {
     pub fingerprint: Vec<u8>,
 }
 
-/// The algorithms that are built in.
+/// The built-in cryptographic algorithms.
 pub fn built_in() -> CryptoProvider {
     rustls::crypto::aws_lc_rs::default_provider()
 }
@@ -69,7 +71,7 @@ impl TlsMaterial {
     fn provider(&self) -> Result<Arc<CryptoProvider>, String> {
         let mut provider = built_in();
         if !self.cipher_suites.is_empty() {
-            // Java and rustls write the names of TLS 1.3 differently.
+            // Java and rustls spell the names of TLS 1.3 cipher suites differently.
             let name = |suite: &rustls::SupportedCipherSuite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
             provider.cipher_suites.retain(|suite| self.cipher_suites.contains(&name(suite)));
             if provider.cipher_suites.is_empty() {
@@ -105,12 +107,12 @@ impl TlsMaterial {
         if self.trusted.is_empty() { Ok(Trust::of_the_system()) } else { Trust::of(&self.trusted) }
     }
 
-    /// The own certificate.
+    /// This side's leaf certificate.
     fn leaf(&self) -> Option<&CertificateDer<'static>> {
         self.identity.as_ref()?.chain.first()
     }
 
-    /// Refuses the certificate of another side that this trust store does not stand for.
+    /// Fails if this trust store does not trust the certificate of `other`.
     fn trusts(&self, other: &TlsMaterial, now_ms: i64) -> Result<(), String> {
         let Some((leaf, chain)) = other.identity.as_ref().and_then(|identity| identity.chain.split_first()) else {
             return Ok(());
@@ -140,7 +142,8 @@ impl TlsMaterial {
         };
         let mut config = builder.with_cert_resolver(Arc::new(identity));
         if self.client_certificates != ClientCertificates::None {
-            // A session that is resumed shows no certificate, and rustls would resume it long after that has expired.
+            // A resumed session presents no certificate, and rustls would resume it long after the certificate has
+            // expired.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
@@ -162,27 +165,27 @@ impl TlsMaterial {
     }
 }
 
-/// What new connections use, and where it comes from.
+/// The TLS configuration for new connections, and the material that it was built from.
 struct InUse<T> {
     config: Arc<T>,
-    /// As `config`, but a client may come without a certificate; made at the first use.
+    /// Like `config`, but the client certificate is optional. Built on first use.
     for_any_client: OnceLock<Result<Arc<T>, String>>,
     material: TlsMaterial,
 }
 
-/// How a new certificate may differ from the one before (`ssl.allow.dn.changes`, `ssl.allow.san.changes`).
+/// How a new certificate may differ from the previous one (`ssl.allow.dn.changes`, `ssl.allow.san.changes`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AllowedChanges {
     pub name: bool,
     pub alternatives: bool,
 }
 
-/// One end of TLS, whose certificates may change.
+/// The client or server side of TLS, with certificates that can be replaced at runtime.
 pub struct TlsEnd<T>(ArcSwap<InUse<T>>, fn(&TlsMaterial) -> Result<T, String>);
 
-/// The end of a listener.
+/// The server side of TLS, for a listener.
 pub type TlsServer = TlsEnd<ServerConfig>;
-/// The end of a node that connects to others.
+/// The client side of TLS, for a node that connects to others.
 pub type TlsClient = TlsEnd<ClientConfig>;
 
 impl<T> fmt::Debug for TlsEnd<T> {
@@ -197,8 +200,8 @@ impl<T> TlsEnd<T> {
         Ok(TlsEnd(ArcSwap::from_pointee(InUse { config, for_any_client: OnceLock::new(), material }), make))
     }
 
-    /// Refuses material that must not take the place of what is in use (`SslFactory`). At `between_brokers`, if there
-    /// is such a time, either certificate has to be trusted by the other side: brokers get new ones one by one.
+    /// Rejects material that must not replace what is in use (`SslFactory`). If `between_brokers` holds a time, the old
+    /// and the new material must trust each other's certificate at that time, because brokers are updated one by one.
     pub fn check_renewal(
         &self,
         next: &TlsMaterial,
@@ -231,8 +234,8 @@ impl<T> TlsEnd<T> {
         })
     }
 
-    /// When the stores in use expire, in seconds since 1970: the key store with the first certificate of its chain,
-    /// the trust store with its last. Old authorities stay in trust stores, and do no harm there.
+    /// When the stores in use expire, in seconds since 1970: the earliest expiry in the key store's chain, and the
+    /// latest in the trust store. Old certificate authorities remain in trust stores, where they are harmless.
     pub(super) fn expiry_times(&self) -> [(&'static str, Option<i64>); 2] {
         let material = &self.0.load().material;
         let end = |certificate: &CertificateDer<'_>| Some(parsed(certificate).ok()?.validity().not_after.timestamp());
@@ -240,7 +243,7 @@ impl<T> TlsEnd<T> {
         [("key", chain.filter_map(end).min()), ("trust", material.trusted.iter().filter_map(end).max())]
     }
 
-    /// Makes new connections use `material`; false if it is unchanged.
+    /// Switches new connections to `material`. Returns false if it is unchanged.
     pub fn renew(&self, material: TlsMaterial) -> Result<bool, String> {
         if material.fingerprint == self.0.load().material.fingerprint {
             return Ok(false);
@@ -251,7 +254,7 @@ impl<T> TlsEnd<T> {
     }
 }
 
-/// An encrypted connection, and the name of its client if that has shown a certificate.
+/// An encrypted connection, and the client's name if it presented a certificate.
 pub type EncryptedConnection = (Box<dyn Duplex>, Option<String>);
 
 impl TlsServer {
@@ -259,7 +262,7 @@ impl TlsServer {
         TlsEnd::build(material, TlsMaterial::server)
     }
 
-    /// What is weak about the listener called `name`. A certificate is spoken of once.
+    /// Warnings about weak security on the listener called `name`. Each certificate is reported only once.
     pub(super) fn warnings(&self, name: &str, now_ms: i64) -> Vec<String> {
         let material = &self.0.load().material;
         let chain = material.identity.iter().flat_map(|identity| &identity.chain);
@@ -272,18 +275,19 @@ impl TlsServer {
         warnings
     }
 
-    /// Encrypts a new connection; and the name of the client, if it shows a certificate. The error is a sentence for
-    /// the log.
+    /// Performs the TLS handshake on a new connection. Also returns the client's name if it presents a certificate. The
+    /// error is a message for the log.
     pub async fn accept(&self, stream: Box<dyn Duplex>) -> Result<EncryptedConnection, String> {
         self.accept_unless_probe(stream).await?.ok_or_else(|| "connection closed before the TLS handshake".into())
     }
 
-    /// As [`TlsServer::accept`]; `None` for a health check, which closes the connection or sends an empty line.
+    /// Like [`TlsServer::accept`], but returns `None` for a health check, which closes the connection or sends an empty
+    /// line.
     pub async fn accept_unless_probe(
         &self,
         mut stream: Box<dyn Duplex>,
     ) -> Result<Option<EncryptedConnection>, String> {
-        // An alert would look like a frame of hundreds of megabytes to a client without TLS.
+        // To a client without TLS, a TLS alert would look like a frame of hundreds of megabytes.
         let mut first = [0; 4];
         let count = stream.read(&mut first).await.unwrap_or(0);
         let first = &first[..count];
@@ -297,7 +301,7 @@ impl TlsServer {
         in_use.accept(Arc::clone(&in_use.config), RecordStream::new(first, stream)).await.map(Some)
     }
 
-    /// As [`TlsServer::accept`], but the caller decides what a client without a certificate may do.
+    /// Like [`TlsServer::accept`], but the caller decides what a client without a certificate may do.
     pub async fn accept_any_client(&self, stream: Box<dyn Duplex>) -> Result<EncryptedConnection, String> {
         let in_use = self.0.load_full();
         let config = in_use.for_any_client.get_or_init(|| in_use.material.server_demanding(false).map(Arc::new));
@@ -328,7 +332,7 @@ impl InUse<ServerConfig> {
 }
 
 impl TlsClient {
-    /// Trusts what this system trusts, and shows no certificate.
+    /// A client that trusts the system's certificate authorities and presents no certificate.
     pub fn of_the_system() -> Result<TlsClient, String> {
         TlsClient::new(TlsMaterial {
             identity: None,
@@ -346,12 +350,12 @@ impl TlsClient {
         TlsEnd::build(material, TlsMaterial::client)
     }
 
-    /// Refuses a listener whose certificate this end does not trust.
+    /// Fails if this client does not trust the listener's certificate.
     pub(super) fn trusts(&self, listener: &TlsServer, now_ms: i64) -> Result<(), String> {
         self.0.load().material.trusts(&listener.0.load().material, now_ms)
     }
 
-    /// Encrypts a new connection to `host`.
+    /// Performs the TLS handshake on a new connection to `host`.
     pub async fn connect(&self, host: &str, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.0.load().config));

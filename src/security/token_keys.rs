@@ -1,7 +1,7 @@
-//! The keys with which an identity provider signs its tokens (JWK, RFC 7517), and the check of a signature (RFC 7515).
+//! An identity provider's token signing keys (JWK, RFC 7517), and signature verification (RFC 7515).
 //!
-//! Invariant: only asymmetric algorithms, and a key is used for its own kind: a token that names `none` or a shared
-//! secret is refused.
+//! Invariant: only asymmetric algorithms are accepted, and a key is only used with algorithms of its own type. A token
+//! that specifies `none` or a shared-secret algorithm is rejected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -34,14 +34,14 @@ enum KeyMaterial {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// A point of the curve with this name.
+    /// A point on the named elliptic curve.
     Elliptic {
         curve: String,
         point: Vec<u8>,
     },
 }
 
-/// The keys of a provider, which change while the broker runs.
+/// An identity provider's signing keys, which can change while the broker runs.
 #[derive(Debug)]
 pub struct TokenKeys {
     /// `sasl.oauthbearer.jwks.endpoint.url`.
@@ -50,9 +50,10 @@ pub struct TokenKeys {
     pub access: WebAccess,
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
     pub refresh: Duration,
-    /// Told when a token is signed by a key that is not there.
+    /// Notified when a token is signed with an unknown key.
     pub missed: Notify,
-    /// Set if the listener uses Strimzi's validator. [`super::bearer::TokenRules`] is exported, and cannot hold it.
+    /// Set if the listener uses Strimzi's validator. [`super::bearer::TokenRules`] cannot hold it, because that type is
+    /// part of the public API.
     pub(crate) strimzi: Option<StrimziRules>,
     fetched_ms: AtomicI64,
 }
@@ -67,7 +68,7 @@ pub fn note_fetch(keys: &TokenKeys, now_ms: i64) {
     keys.fetched_ms.store(now_ms, Ordering::Relaxed);
 }
 
-/// The bytes of a text in base64 for addresses.
+/// Decodes URL-safe base64.
 pub fn decoded(text: &str) -> Option<Vec<u8>> {
     BASE64_URL.decode(text.trim_end_matches('=')).ok()
 }
@@ -77,7 +78,7 @@ impl TokenKeys {
         TokenKeys::at(url, WebAccess::default(), Duration::from_secs(3600))
     }
 
-    /// No keys yet; they are fetched this way, and this often.
+    /// Creates an empty key set, to be fetched from `url` with `access` at the `refresh` interval.
     pub fn at(url: String, access: WebAccess, refresh: Duration) -> Arc<TokenKeys> {
         TokenKeys::with((url, access, refresh), None)
     }
@@ -92,23 +93,23 @@ impl TokenKeys {
         Arc::new(TokenKeys { url, keys, access, refresh, missed, strimzi, fetched_ms })
     }
 
-    /// True if the last fetch is longer ago than Strimzi's validator allows.
+    /// True if the last fetch is older than Strimzi's validator allows.
     pub(crate) fn have_expired(&self, now_ms: i64) -> bool {
         self.strimzi.as_ref().is_some_and(|it| now_ms - self.fetched_ms.load(Ordering::Relaxed) > it.keys_expiry_ms)
     }
 
-    /// Takes the keys of a JWKS document in place of those before; how many there are.
+    /// Replaces the keys with those of a JWKS document, and returns their number.
     pub fn replace(&self, document: &[u8]) -> Result<usize, String> {
         let document: Value = serde_json::from_slice(document).map_err(|why| format!("invalid JSON: {why}"))?;
         let keys = document["keys"].as_array().ok_or("the JWKS has no keys array")?;
-        // Keys of other kinds are for other purposes.
+        // Ignore keys that are not meant for signing.
         let is_for_signing = |json: &&Value| match &self.strimzi {
             Some(strimzi) => json["kty"] != "OKP" && (strimzi.ignores_key_use || json["use"] == "sig"),
             None => json["use"].as_str().is_none_or(|purpose| purpose == "sig"),
         };
         let keys: Vec<TokenKey> = keys.iter().filter(is_for_signing).filter_map(key).collect();
         let count = keys.len();
-        // A provider that has withdrawn all its keys has withdrawn those before, too.
+        // Replace the keys even if the new set is empty: the provider has then withdrawn the previous keys too.
         self.keys.store(Arc::new(keys));
         if count == 0 && self.strimzi.is_some() {
             Err("the JWKS has no RSA or EC public key with use=sig. To accept keys without use=sig, set \
@@ -121,7 +122,7 @@ impl TokenKeys {
         }
     }
 
-    /// Checks that a key of the provider has signed `message` by `algorithm`; the error is for the log.
+    /// Verifies that one of the provider's keys signed `message` with `algorithm`. The error is for the log.
     pub fn verify(&self, algorithm: &str, id: Option<&str>, message: &[u8], signature: &[u8]) -> Result<(), String> {
         let keys = self.keys.load();
         let of_id = |key: &&TokenKey| (id.is_none() && self.strimzi.is_none()) || key.id.as_deref() == id;
@@ -133,7 +134,7 @@ impl TokenKeys {
         match candidates.any(|key| key.material.has_signed(algorithm, message, signature)) {
             true => Ok(()),
             false => {
-                // The provider may have put another key in its place.
+                // The provider may have replaced the key.
                 self.missed.notify_one();
                 Err(format!("the token's {algorithm:?} signature is invalid"))
             }
@@ -143,7 +144,7 @@ impl TokenKeys {
 
 fn key(json: &Value) -> Option<TokenKey> {
     let text = |name: &str| json[name].as_str();
-    // Providers also write the other alphabet of base64, and numbers with a zero in front or without one.
+    // Some providers use the standard base64 alphabet, and numbers may or may not have a leading zero.
     let bytes = |name: &str| decoded(&text(name)?.replace('+', "-").replace('/', "_").replace(['\r', '\n'], ""));
     let number = |name: &str| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
     let material = match text("kty")? {

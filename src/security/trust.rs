@@ -1,12 +1,12 @@
-//! Which certificates a trust store stands for: those that Java 17 accepts by default.
+//! Certificate validation against a trust store. It accepts the certificates that Java 17 accepts by default.
 //!
-//! OpenSSL finds and validates the path. This file adds the rules in which Java differs from it:
+//! OpenSSL builds and validates the certification path. This file adds the rules where Java differs from OpenSSL:
 //!
-//! * A certificate that is itself in the trust store is accepted as it is.
-//! * A trusted certificate issues others only if it says `CA:TRUE`, or is self-signed and of version 1. Its own dates
-//!   do not count.
-//! * MD5 and keys below RSA 1024 are refused. SHA-1 and RSA below 2048 bits are accepted, with one warning each.
-//! * Only the certificate of the other side itself has to name the purpose for which it is shown.
+//! * A certificate that is itself in the trust store is accepted as is.
+//! * A trusted certificate may issue others only if it has `CA:TRUE`, or is a self-signed version 1 certificate. Its
+//!   own validity period is ignored.
+//! * MD5 and keys below RSA 1024 are rejected. SHA-1 and RSA below 2048 bits are accepted, with one warning each.
+//! * Only the peer's leaf certificate has to allow the purpose for which it is presented.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,13 +27,13 @@ use x509_parser::extensions::ParsedExtension;
 
 use super::names::{distinguished_name, parsed};
 
-/// The most certificates that the other side may show (`jdk.tls.maxCertificateChainLength`).
+/// The maximum number of certificates that a peer may present (`jdk.tls.maxCertificateChainLength`).
 const CHAIN_MAX: usize = 10;
 
-/// The most certificates that a process warns of.
+/// The maximum number of certificates that a process warns about.
 const WARNED_MAX: usize = 1000;
 
-/// What the other side is.
+/// The peer's role in the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OtherSide {
     Client,
@@ -59,24 +59,24 @@ impl fmt::Debug for Trust {
 }
 
 impl Trust {
-    /// Trusts these.
+    /// Trusts the given certificates.
     pub fn of(trusted: &[CertificateDer<'static>]) -> Result<Trust, String> {
         let anchors = trusted.iter().cloned().map(Anchor::new).collect::<Option<_>>();
         Ok(Trust { anchors: anchors.ok_or("the truststore has a malformed certificate")?, is_of_system: false })
     }
 
-    /// Trusts the authorities that the operating system has, or `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    /// Trusts the operating system's certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     pub fn of_the_system() -> Trust {
         let anchors = rustls_native_certs::load_native_certs().certs.into_iter().filter_map(Anchor::new).collect();
         Trust { anchors, is_of_system: true }
     }
 
-    /// The names of the trusted certificates, in DER.
+    /// The subject names of the trusted certificates, in DER.
     pub fn subjects(&self) -> impl Iterator<Item = Vec<u8>> {
         self.anchors.iter().filter_map(|anchor| anchor.certificate.subject_name().to_der().ok())
     }
 
-    /// Checks the certificate of the other side, which came with `issuers`.
+    /// Validates the peer's certificate, which was presented together with `issuers`.
     pub fn check(
         &self,
         own: &CertificateDer<'_>,
@@ -105,8 +105,8 @@ impl Trust {
         Ok(())
     }
 
-    /// The certificates from the first that is shown to one that is trusted. Authorities may share a name, and
-    /// OpenSSL would try only one of them.
+    /// Builds the path from the peer's leaf certificate to a trusted one. Several certificate authorities may share a
+    /// name, and OpenSSL would try only one of them.
     fn path(&self, shown: &[X509], role: OtherSide, now_ms: i64) -> Result<Vec<X509>, CertificateError> {
         let mut refusal = CertificateError::UnknownIssuer;
         let is_named =
@@ -127,7 +127,7 @@ impl Trust {
         Err(refusal)
     }
 
-    /// Checks the dates and the digests of the certificates below a trusted one.
+    /// Checks the validity periods and signature digests of the certificates below the trust anchor.
     fn check_issued(&self, issued: &[X509], role: OtherSide, now_ms: i64) -> Result<(), CertificateError> {
         let now = Asn1Time::from_unix(now_ms / 1000).map_err(|_| CertificateError::Expired)?;
         for certificate in issued {
@@ -165,10 +165,11 @@ impl Anchor {
     }
 }
 
-/// The path that OpenSSL finds from `shown[0]` to `anchor`, both included. It does not look at dates.
+/// The path that OpenSSL finds from `shown[0]` to `anchor`, including both. Validity periods are not checked.
 fn validated(shown: &[X509], anchor: &X509) -> Result<Result<Vec<X509>, CertificateError>, ErrorStack> {
     let own = &shown[0];
-    // Scripts often give an authority and its certificates one name. OpenSSL then takes these for self-signed.
+    // Scripts often give a CA and the certificates that it issues the same name. OpenSSL then treats those certificates
+    // as self-signed.
     let is_namesake = is_same(own.subject_name(), anchor.subject_name()) && has_signed(anchor, own);
     let mut store = X509StoreBuilder::new()?;
     store.add_cert(if is_namesake { own.clone() } else { anchor.clone() })?;
@@ -184,7 +185,7 @@ fn validated(shown: &[X509], anchor: &X509) -> Result<Result<Vec<X509>, Certific
     })
 }
 
-/// True if the key of `issuer` has signed `certificate`, which names it.
+/// True if `certificate` names `issuer` as its issuer and is signed with its key.
 pub fn has_signed(issuer: &X509, certificate: &X509) -> bool {
     is_same(issuer.subject_name(), certificate.issuer_name())
         && issuer.public_key().and_then(|key| certificate.verify(&key)).unwrap_or(false)
@@ -194,13 +195,13 @@ fn is_same(one: &X509NameRef, other: &X509NameRef) -> bool {
     one.try_cmp(other).is_ok_and(|order| order.is_eq())
 }
 
-/// True if no extension keeps the certificate from being shown in this role.
+/// True if no extension forbids using the certificate in this role.
 fn serves(certificate: &[u8], role: OtherSide) -> Result<bool, CertificateError> {
     let fields = parsed(certificate).map_err(|_| CertificateError::BadEncoding)?;
     let is_client = role == OtherSide::Client;
-    // OpenSSL refuses the ones that are malformed.
+    // OpenSSL rejects malformed extensions.
     Ok(fields.extensions().iter().all(|extension| match extension.parsed_extension() {
-        // Java has ciphers for which a server only decrypts.
+        // Java has cipher suites in which the server's key only decrypts.
         ParsedExtension::KeyUsage(usage) => usage.digital_signature() || (!is_client && usage.key_encipherment()),
         ParsedExtension::ExtendedKeyUsage(usage) => {
             usage.any || if is_client { usage.client_auth } else { usage.server_auth }
@@ -242,7 +243,7 @@ fn digest_strength(certificate: &X509) -> Strength {
     }
 }
 
-/// A warning if the certificate is weak or has expired, and this process has not warned of it before.
+/// A warning if the certificate is weak or has expired, and this process has not warned about it before.
 pub fn first_warning(der: &[u8], now_ms: i64) -> Option<String> {
     static WARNED: Mutex<BTreeSet<[u8; 32]>> = Mutex::new(BTreeSet::new());
     let certificate = X509::from_der(der).ok()?;
@@ -264,7 +265,7 @@ pub fn first_warning(der: &[u8], now_ms: i64) -> Option<String> {
     is_new.then(|| format!("certificate {name:?} {}: replace it", faults.join(" and ")))
 }
 
-/// A reason for which rustls has no name. It prints that with `Debug`.
+/// A rejection reason for which rustls has no variant. rustls prints it with `Debug`.
 struct CertificateRefusal(&'static str);
 
 impl fmt::Debug for CertificateRefusal {

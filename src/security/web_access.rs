@@ -1,4 +1,4 @@
-//! How a web server is reached, such as an identity provider: what is trusted, through which proxy, for how long.
+//! The settings for connecting to a web server, such as an identity provider: trusted certificates, proxy and timeouts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use super::material::{self, End, Surroundings};
 use super::tls::TlsClient;
 use ottla_config::{JavaOptions, security_settings};
 
-/// What the requests to one web server have in common.
+/// The settings shared by all requests to one web server.
 #[derive(Clone, Debug)]
 pub struct WebAccess {
-    /// `None`: the authorities of the system are trusted, and read for each request.
+    /// If `None`, the system's certificate authorities are trusted, and are read for each request.
     pub tls: Option<Arc<TlsClient>>,
-    /// Names the proxy.
+    /// The Java system properties, which configure the proxy.
     pub java: JavaOptions,
     /// How long one attempt may take.
     pub timeout: Duration,
-    /// The pause after the first attempt that failed. It doubles.
+    /// The delay after the first failed attempt. It doubles with each retry.
     pub backoff: Duration,
-    /// How long further attempts are made.
+    /// How long to keep retrying.
     pub backoff_max: Duration,
 }
 
@@ -36,7 +36,7 @@ impl Default for WebAccess {
 }
 
 impl WebAccess {
-    /// Access to `url` with the `ssl.*` among `options`. The error names the option.
+    /// The settings for connecting to `url`, using the `ssl.*` entries of `options`. The error names the option.
     pub fn to(
         url: &str,
         options: &BTreeMap<String, String>,
@@ -46,7 +46,7 @@ impl WebAccess {
         let mut access = WebAccess { java: java.clone(), ..WebAccess::default() };
         if url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:")) {
             let mut settings = security_settings(options)?;
-            // Java checks the name of a web server whatever this says.
+            // Java always verifies a web server's host name, regardless of this setting.
             settings.ssl_endpoint_identification_algorithm = "https".into();
             let material = material::read(&settings, End::Outgoing, Surroundings { java, read_file })?;
             access.tls = Some(Arc::new(TlsClient::new(material)?));
@@ -54,7 +54,7 @@ impl WebAccess {
         Ok(access)
     }
 
-    /// The same access, with further attempts after a failure that may pass.
+    /// The same settings, with retries after transient failures.
     pub fn retrying(self, backoff_ms: i64, backoff_max_ms: i64) -> WebAccess {
         let millis = |millis: i64| Duration::from_millis(u64::try_from(millis).unwrap_or(0));
         WebAccess { backoff: millis(backoff_ms.max(10)), backoff_max: millis(backoff_max_ms), ..self }

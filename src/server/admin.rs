@@ -1,9 +1,9 @@
 //! The admin socket: commands to a running broker, over a socket file in its first data directory.
 //!
-//! One command per connection: a line of JSON, answered by a line of JSON. The kernel lets only the broker's own user
-//! and root connect (docs/decisions/0010). Commands run one after the other, and are cancelled if their client
-//! disconnects. Invariants: the socket cannot be reached by the network; the length of a line is bounded, and so is the
-//! wait for it.
+//! Each connection carries one command: a line of JSON, followed by a line of JSON in response. The kernel lets only
+//! the broker's own user and root connect (docs/decisions/0010). Commands run one after the other, and are cancelled if
+//! their client disconnects. Invariants: the socket is not reachable over the network; both the length of a line and
+//! the wait for it are bounded.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ pub const SOCKET: &str = "admin.sock";
 
 const LINE_BYTES_MAX: u64 = 64 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a client that sends nothing more is checked for whether it still reads.
+/// How often a client that has stopped sending is probed to check that it is still reading.
 const PROBE_PAUSE: Duration = Duration::from_millis(250);
 
 /// A command to a running broker.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase", tag = "order")]
 pub enum AdminCommand {
-    /// A backup in a folder of the broker's machine, by its absolute path.
+    /// Writes a backup to a directory on the broker's machine, given by its absolute path.
     #[serde(rename_all = "camelCase")]
     Backup { destination: PathBuf, own_copies: bool },
 }
@@ -49,7 +49,7 @@ pub enum AdminResponse {
     Failed(String),
 }
 
-/// Starts to serve commands, unless the disks are simulated. Without the socket the broker runs all the same.
+/// Starts serving commands, unless the disks are simulated. The broker keeps running even if the socket is unavailable.
 pub(super) fn serve(env: &Env, source: Arc<BackupSource>, partitions: &Partitions) {
     let Some(first) = source.directories.first().filter(|_| !env.is_simulated()) else { return };
     let path = first.path.join(SOCKET);
@@ -96,7 +96,7 @@ async fn serve_connection(env: &Env, source: &Arc<BackupSource>, partitions: &Pa
 /// Waits until the client has closed its connection. One that has only shut down its sending side still waits for the
 /// response, and gets spaces before it, which JSON ignores.
 async fn disconnected(env: &Env, mut reading: impl AsyncRead + Unpin, writing: &mut (impl AsyncWrite + Unpin)) {
-    // An error shows in the next write.
+    // Any error surfaces in the next write.
     let _ = tokio::io::copy(&mut reading, &mut tokio::io::sink()).await;
     while writing.write_all(b" ").await.is_ok() {
         env.sleep(PROBE_PAUSE).await;

@@ -1,6 +1,6 @@
-//! The log lines of a completed start: listeners, data directories, and what an acknowledgement means.
+//! The log lines of a completed startup: listeners, data directories, and the durability of acknowledgements.
 //!
-//! Some of the lines are Kafka's, once each, because scripts and test containers wait for them.
+//! Some of the lines are Kafka's, and are logged once each, because scripts and test containers wait for them.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Server, absolute};
 use ottla_config::{Config, ListenerSetting};
 
-/// Says which listeners protect less than a network needs.
+/// Warns about listeners that are not secure enough to be exposed on a network.
 fn warn_of_open_listeners(config: &Config) {
     let is_local = |listener: &&ListenerSetting| {
         ["127.", "localhost", "[::1]", "::1"].iter().any(|local| listener.host.starts_with(local))
@@ -26,7 +26,7 @@ fn warn_of_open_listeners(config: &Config) {
     }
 }
 
-/// Logs them.
+/// Logs the startup messages.
 pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], cluster_id: &str, took: Duration) {
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -60,7 +60,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
         tracing::info!("The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
     }
     if config.text("zookeeper.connect").is_some() {
-        // What is written for ZooKeeper waits for the line of that time.
+        // Scripts written for ZooKeeper mode wait for the log line of that mode.
         tracing::info!("[KafkaServer id={}] started (zookeeper.connect is ignored)", services.node);
     }
     tracing::info!(

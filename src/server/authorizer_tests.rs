@@ -1,4 +1,4 @@
-//! What a whole broker answers to clients that its authorizer denies something.
+//! Tests of how a complete broker responds to clients when its authorizer denies a request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

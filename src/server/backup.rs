@@ -1,8 +1,8 @@
-//! An online backup: one instant of all data directories of a running broker.
+//! Online backup: a point-in-time copy of all data directories of a running broker.
 //!
-//! Invariants: everything acknowledged before the backup began is in it. Its metadata is never older than its records:
-//! no topic of a record is unknown, and no producer id is given twice. Only the thread of the transfer waits for the
-//! destination, so a backup can be cancelled at any time, and then keeps nothing on the broker's disks.
+//! Invariants: a backup contains everything that was acknowledged before it began. Its metadata is never older than its
+//! records, so no record has an unknown topic and no producer ID is allocated twice. Only the transfer thread waits for
+//! the destination, so a backup can be cancelled at any time, and then retains nothing on the broker's disks.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 /// How often a running backup checks the free space of the data directories.
 const SPACE_PAUSE: Duration = Duration::from_millis(200);
-/// The most transfers at a time. All but one of them are cancelled, and still wait for their destinations.
+/// The maximum number of concurrent transfers. All but one of them are cancelled transfers that are still blocked on
+/// their destinations.
 const TRANSFERS_MAX: usize = 8;
 
 /// Where a backup goes, and whether all its files are copies.
@@ -42,7 +43,7 @@ pub(super) struct BackupRequest<'a> {
 /// The disks that a backup copies.
 pub(super) struct BackupSource {
     pub directories: Vec<Arc<DataDir>>,
-    /// How many were lost before the start.
+    /// The number of directories that were lost before startup.
     lost: usize,
     metadata: Arc<dyn MetaStore>,
     cluster_id: String,
@@ -72,7 +73,8 @@ impl BackupSource {
         })
     }
 
-    /// Makes a backup in a folder that is empty or does not exist. It is cancelled as soon as `is_abandoned` is ready.
+    /// Writes a backup to a directory that is empty or does not exist. It is cancelled as soon as `is_abandoned` is
+    /// ready.
     pub(super) async fn back_up(
         &self,
         env: &Env,
@@ -187,8 +189,9 @@ async fn space_shortage(env: &Env, staged: &Arc<StagedBackup>) -> String {
     }
 }
 
-/// Waits until all is committed that the logs hold now, and so all that was copied; names the logs for which that
-/// takes too long. The high watermark that is stored with a log does not tell: it is that from before its last write.
+/// Waits until everything that the logs hold now is committed, which includes everything that was copied. Returns the
+/// logs for which that times out. The high watermark stored with a log cannot be used instead, because it dates from
+/// before the log's last write.
 async fn uncommitted(env: &Env, partitions: &Partitions) -> Vec<(String, PartitionIndex, Offset)> {
     let end = |partition: Arc<Partition>| Some((partition.offsets_if_any()?.log_end, partition));
     let mut waiting: Vec<_> = partitions.all().into_iter().filter_map(end).collect();

@@ -1,4 +1,4 @@
-//! Gives the balancer of the controller its settings, and this broker's usage of its disks.
+//! Supplies the controller's balancer with its settings and with this broker's disk usage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use ottla_base::env::spawn_vital;
 use ottla_config::BrokerSettings;
 use ottla_metadata::{BalancePolicy, BrokerUsage};
 
-/// The time between two reports. It grows by a millisecond for each replica, since a report looks at all.
+/// The time between two reports. It grows by a millisecond for each replica, because a report examines every replica.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const REPORT_RETRY: Duration = Duration::from_millis(250);
 
@@ -30,7 +30,7 @@ fn policy(settings: &BrokerSettings) -> BalancePolicy {
     }
 }
 
-/// Reports for ever, while there is another broker to move something to.
+/// Reports disk usage for as long as the broker runs, whenever there is another broker to move replicas to.
 async fn report_usage(services: Arc<Services>) {
     let env = &services.env;
     let mut images = services.metadata.watch();
@@ -46,7 +46,7 @@ async fn report_usage(services: Arc<Services>) {
         if let Err(why) = services.metadata.report_usage(usage).await {
             tracing::debug!(%why, "cannot report disk usage");
         }
-        // A new controller knows nothing yet.
+        // A new controller has no usage data yet.
         if env.timeout(pause, images.wait_for(|image| image.controller != controller)).await.is_some() {
             env.sleep(REPORT_RETRY).await;
         }

@@ -1,7 +1,7 @@
-//! The port of the console: whether it opens, and for whom.
+//! The console's port: whether it is opened, and who may reach it.
 //!
-//! Invariants: without a login the console listens only on loopback, or where a Kafka listener does too, unless a
-//! setting says otherwise. Its default port never keeps a broker from starting.
+//! Invariants: without authentication, the console listens only on loopback or where a Kafka listener also listens,
+//! unless a setting allows otherwise. Its default port never prevents a broker from starting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct ConsolePort {
 }
 
 impl ConsolePort {
-    /// The error is a sentence for the operator.
+    /// Binds the console's port, if it is enabled. The error is a sentence for the operator.
     pub(super) async fn bind(
         services: &Arc<Services>,
         (cluster_id, registry): (&str, Box<dyn Fn() -> SchemaRegistry + Send + Sync>),
@@ -80,7 +80,7 @@ fn settings(config: &Config) -> SiteSettings {
     }
 }
 
-/// Refuses a console without a login that more machines reach than reach a Kafka listener.
+/// Rejects an unauthenticated console that is reachable from more machines than a Kafka listener is.
 fn check_open(config: &Config, host: &str, bound: SocketAddr) -> Result<(), String> {
     if bound.ip().is_loopback() {
         return Ok(());
@@ -89,7 +89,7 @@ fn check_open(config: &Config, host: &str, bound: SocketAddr) -> Result<(), Stri
         Ok(address) => address.is_unspecified() || address == bound.ip(),
         Err(_) => of_kafka.is_empty() || of_kafka.eq_ignore_ascii_case(host),
     };
-    // A listener that lends no logins to the console may demand one.
+    // A listener whose authentication settings do not apply to the console may itself require authentication.
     let named = &config.broker().ottla_http_login_listeners;
     let lends = |name: &str| named.is_empty() || named.iter().any(|one| one.to_uppercase() == name);
     let is_as_open = config.listeners().iter().any(|one| !one.controller && lends(&one.name) && covers(&one.host));

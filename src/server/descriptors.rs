@@ -1,11 +1,11 @@
-//! The limit of open files: raised as far as the system allows, and shared between connections and data files.
+//! The open file limit: raised as far as the system allows, and shared between connections and data files.
 //!
-//! The soft limit of a service is 1,024 by default. Invariant: connections leave the descriptors that data files need,
-//! so that a new client waits and a write does not.
+//! The soft limit of a service is 1,024 by default. Invariant: connections never use the descriptors that data files
+//! need, so a shortage delays a new client rather than a write.
 
 use ottla_base::system;
 
-/// Descriptors that are left to files, at least; a quarter of all if that is more.
+/// The minimum number of descriptors reserved for files. A quarter of the limit is reserved if that is more.
 const FILES_MIN: u64 = 100;
 
 /// Raises the soft limit as far as the system allows.
@@ -15,7 +15,7 @@ pub(super) fn raise_limit() {
     }
 }
 
-/// The most connections that leave enough descriptors to files.
+/// The maximum number of connections that leaves enough descriptors for files.
 pub(super) fn connections_max() -> usize {
     match system::open_files_limit() {
         None => usize::MAX,

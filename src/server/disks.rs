@@ -1,8 +1,9 @@
 //! The disks of a node: data directories, and the small store of its metadata quorum.
 //!
-//! Invariants: nothing is written before every directory was looked into and all of them and the settings agree; every
-//! directory is locked before it is opened; the metadata store stays in the directory where it is, whatever the order
-//! of `log.dirs`, and a node does not begin a new one beside records that an older one described.
+//! Invariants: nothing is written until every directory has been inspected and found consistent with the others and
+//! with the settings. Every directory is locked before it is opened. The metadata store stays in its current directory,
+//! regardless of the order of `log.dirs`. A node does not create a new store next to records that an older store
+//! described.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,7 +64,7 @@ fn paths_of(settings: &BrokerSettings) -> Vec<PathBuf> {
 }
 
 impl Disks {
-    /// The bucket of the tier, if there is one. Sends nothing.
+    /// Opens the tier's bucket, if there is one. Sends no requests.
     pub fn bucket(&self, env: &Env, config: &Config) -> Result<Option<Bucket>, String> {
         match &self.store {
             Some(store) => Ok(Some(Bucket::on(env, store.clone(), "the simulated store"))),
@@ -122,14 +123,15 @@ impl Disks {
         let of_home = identified.iter().find(|(index, _)| *index == home).and_then(|(_, home)| home.identity.as_ref());
         let directory_id = of_home.map(|identity| identity.directory_id).unwrap_or_default();
         let options = dir_options(env, settings);
-        // The metadata store is opened beside the first data directory: a start waits for the slower of the two.
+        // The metadata store is opened in parallel with the first data directory, so startup waits for the slower of
+        // the two.
         let opening = open_beside(env, &paths[home].join("metadata"), settings.ottla_unclean_start_enable)?;
         let opened = || opening.recv().map_err(|_| "the thread that opens the metadata store failed".to_owned())?;
-        // Records without metadata are taken for a loss, so a new node has its metadata first.
+        // Records without metadata are treated as data loss, so a new node creates its metadata store first.
         let early = if is_new_home { Some(opened()?) } else { None };
         let directories = open_records(env, identified, (&options, new.has_peers), ring.as_ref(), &mut lost)?;
         lost.sort_by_key(|lost| lost.index);
-        // The metadata is encrypted only now that the directories keep older programs out.
+        // The metadata is encrypted only at this point, when the directories already lock out older versions of Ottla.
         let metadata = early.map_or_else(opened, Ok).and_then(|store| {
             store
                 .with_ring(ring.as_ref())
@@ -145,7 +147,7 @@ impl Disks {
     }
 }
 
-/// The node's key ring, if it has a root key. A refusal has written nothing.
+/// Opens the node's key ring, if it has a root key. Nothing has been written if this fails.
 fn take_ring(settings: &BrokerSettings, locked: &[(usize, LockedDir)], home: &Path) -> Result<Option<KeyRing>, String> {
     let mut keys = KeySettings::new(settings.root_key_source(), &settings.ottla_encryption_key_ring);
     keys.accepts_older_ring = settings.ottla_unclean_start_enable;
@@ -195,7 +197,7 @@ fn with_ring(directory: DataDir, ring: Option<&KeyRing>) -> Result<Arc<DataDir>,
     Ok(Arc::new(directory))
 }
 
-/// Ends the threads of the directories of a start that is refused, for which the process would wait.
+/// Stops the directories' threads after a failed startup, because the process would otherwise wait for them.
 pub(super) fn close(directories: &[Arc<DataDir>]) {
     for directory in directories {
         directory.engine().close(false);
@@ -272,7 +274,7 @@ fn metadata_home(
 pub(super) const UNCLEAN_START: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to start \
                                         without that data. No other data will be deleted.";
 
-/// Writes the identity of a directory that has none, and creates the folders that a crash must not take back.
+/// Writes the identity of a directory that has none, and creates the subdirectories that must survive a crash.
 fn identify(
     env: &Env,
     directory: &mut LockedDir,
@@ -324,14 +326,14 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
                 path.display()
             ))
         });
-        // The start may have failed meanwhile.
+        // Startup may have failed in the meantime.
         let _ = told.send(store);
     })
     .map_err(|failure| format!("cannot start a thread: {failure}"))?;
     Ok(opened)
 }
 
-/// The cluster that every directory belongs to, or a new one's id.
+/// Returns the ID of the cluster that every directory belongs to, or the ID for a new cluster.
 fn agree(
     env: &Env,
     locked: &[(usize, LockedDir)],
@@ -370,7 +372,7 @@ pub struct SimulatedDisks {
     pub records: MemoryDisk,
     /// The ids and disks of further data directories.
     pub more: Vec<(KafkaUuid, MemoryDisk)>,
-    /// A snapshot of the metadata takes the place of a log that is heavier than this.
+    /// The metadata log is replaced by a snapshot when it exceeds this size.
     pub snapshot_log_bytes: u64,
     /// The size at which a value file is closed.
     pub value_file_bytes_max: u64,
@@ -416,7 +418,8 @@ impl SimulatedDisks {
         self.cut_power(|disk| disk.crash(records_kept), metadata_kept);
     }
 
-    /// As [`SimulatedDisks::crash`]; of the other writes of records, any sectors survive, drawn from `seed`.
+    /// Like [`SimulatedDisks::crash`], but arbitrary sectors of the remaining record writes also survive, chosen by
+    /// `seed`.
     pub fn tear(&self, records_kept: usize, metadata_kept: usize, seed: u64) {
         self.cut_power(|disk| disk.tear(records_kept, seed), metadata_kept);
     }
@@ -429,7 +432,7 @@ impl SimulatedDisks {
         *metadata = survived;
     }
 
-    /// From now on every write on any of them takes up to `delay`, and every sync of records as much again.
+    /// From now on, every write to any of the disks takes up to `delay`, and every sync of records as much again.
     pub fn set_delay_max(&self, delay: std::time::Duration) {
         self.records.set_delay_max(delay);
         self.more.iter().for_each(|(_, disk)| disk.set_delay_max(delay));

@@ -1,6 +1,6 @@
-//! The users of SCRAM that Bitnami's variables name, as records that a new cluster begins with.
+//! Turns the SCRAM users in Bitnami's variables into bootstrap records for a new cluster.
 //!
-//! As with that image, a cluster that has begun keeps its users: only `kafka-configs` changes them.
+//! As with that image, an existing cluster keeps its users: only `kafka-configs` changes them.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use ottla_metadata::{MetaStore, MetadataRecord};
 use ottla_security::sasl::SaslMechanism;
 use ottla_security::scram::{ITERATIONS_MIN, ScramCredential};
 
-/// Adds the users to the first records in `store`, or to the levels of `features` if it has none.
+/// Adds the users to the bootstrap records in `store`. If it has none, they are first created from the levels in
+/// `features`.
 pub(super) async fn add(
     env: &Env,
     config: &Config,

@@ -1,7 +1,8 @@
-//! Follows the cluster image: settings and quotas first, then keys, partitions, then coordinators and fetchers.
+//! Applies each new metadata image to the broker: first settings and quotas, then keys, partitions, and finally
+//! coordinators and fetchers.
 //!
-//! Invariant: one task does all of it, image by image, so that a partition is never hosted with settings older than its
-//! image, and a coordinator never starts before its partition leads.
+//! Invariant: one task does all of this, one image at a time, so a partition is never hosted with settings older than
+//! its image, and a coordinator never starts before its partition is the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,13 +24,14 @@ use ottla_coordinator::{Coordinators, GroupCoordinator, Journal, ShareCoordinato
 use ottla_metadata::{ClusterImage, ResourceKind, Topics};
 use ottla_partitions::{DiskCare, Fetchers, Partition, PartitionEvent, Partitions, Reconciler, TopicKeys};
 
-/// Times that shards are told to delete the offsets of deleted topics; each time they write a batch of tombstones.
+/// The maximum number of rounds in which shards delete the offsets of deleted topics. Each round writes one batch of
+/// tombstones.
 const DELETE_ROUNDS_MAX: usize = 1000;
 
 /// The pause before a key ring that could not be written is tried again.
 const KEYS_PAUSE: Duration = Duration::from_secs(1);
 
-/// Has every shard delete the offsets of deleted topics. A shard that is loading keeps them until they expire.
+/// Makes every shard delete the offsets of deleted topics. A shard that is loading keeps them until they expire.
 async fn delete_offsets(groups: GroupCoordinator, deleted: DeleteTopicOffsets) {
     for _ in 0..DELETE_ROUNDS_MAX {
         let responses = groups.send_to_all(&deleted).await;
@@ -39,7 +41,7 @@ async fn delete_offsets(groups: GroupCoordinator, deleted: DeleteTopicOffsets) {
     }
 }
 
-/// Has every shard forget the share partitions of deleted topics. A shard that is loading keeps them.
+/// Makes every shard delete the share partitions of deleted topics. A shard that is loading keeps them.
 async fn delete_share_state(coordinator: ShareCoordinator, deleted: DeleteTopicShareState) {
     for _ in 0..DELETE_ROUNDS_MAX {
         if !coordinator.send_to_all(&deleted).await.into_iter().flatten().any(|more| more) {
@@ -50,7 +52,7 @@ async fn delete_share_state(coordinator: ShareCoordinator, deleted: DeleteTopicS
 
 type SettingMaps = (Arc<BTreeMap<String, String>>, Arc<BTreeMap<String, String>>);
 
-/// The following task's state.
+/// The state of the task that applies metadata images.
 pub(super) struct ImageFollower {
     env: Env,
     node: BrokerId,
@@ -104,7 +106,7 @@ impl ImageFollower {
         self.changes.subscribe()
     }
 
-    /// Follows every newer image, for ever.
+    /// Applies every newer image, for as long as the broker runs.
     pub(super) async fn run(mut self, mut images: watch::Receiver<Arc<ClusterImage>>) {
         let partitions = self.partitions.clone();
         loop {
@@ -127,7 +129,8 @@ impl ImageFollower {
         }
     }
 
-    /// A coordinator unloads when its partition rejects a read or a write, and so has to load when that has `resumed`.
+    /// A coordinator unloads when its partition rejects a read or a write, so it must reload when the partition has
+    /// `resumed`.
     fn follow_withdrawals(&mut self, image: &ClusterImage, resumed: Vec<Arc<Partition>>) {
         for partition in resumed {
             if let Some(epoch) = partition.leader_epoch() {
@@ -137,7 +140,7 @@ impl ImageFollower {
         self.fetchers.follow(image);
     }
 
-    /// Takes one image into effect.
+    /// Applies one image.
     pub(super) async fn follow(&mut self, image: &ClusterImage) {
         self.follow_settings(image);
         self.quotas.follow(&image.client_quotas);
@@ -160,7 +163,7 @@ impl ImageFollower {
         }
     }
 
-    /// Tells the coordinator whose topic the partition belongs to.
+    /// Notifies the coordinator that owns the partition's topic.
     fn change_leadership(&self, event: PartitionEvent) {
         let (partition, epoch) = match event {
             PartitionEvent::Leading(partition, epoch) => (partition, Some(epoch)),
@@ -173,7 +176,7 @@ impl ImageFollower {
         }
     }
 
-    /// Committed offsets of a deleted topic go with it, and its deliveries to share groups.
+    /// Deletes the committed offsets and the share group delivery state of deleted topics.
     fn follow_deletions(&mut self, image: &ClusterImage) {
         let gone = image.topics.changes_since(&self.topics).gone.into_iter();
         let theirs = gone.filter(|topic| !internal_topics::is_internal(&topic.name));

@@ -1,7 +1,8 @@
-//! Checks at the start of a single node that none of its data is missing.
+//! Checks at startup that a single-node cluster is not missing any data.
 //!
-//! In a cluster other nodes have copies; a single node would serve the rest as if it were complete. Invariant: nothing
-//! is written to a data directory before this check, so that an operator can put a disk back after a refused start.
+//! In a larger cluster, other nodes have copies, but a single node would serve the remaining data as if it were
+//! complete. Invariant: nothing is written to a data directory before this check, so an operator can put a disk back
+//! after a failed startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,10 +12,10 @@ use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{ClusterImage, directory};
 use ottla_partitions::{DirRegistration, Partitions};
 
-/// Most partitions that an error names.
+/// The maximum number of partitions listed in an error.
 const NAMED_MAX: usize = 5;
 
-/// Refuses the start if data is missing; the error names it. Blocking.
+/// Fails startup if data is missing, with an error that identifies the data. Blocking.
 pub(super) fn check(partitions: &Partitions, image: &ClusterImage) -> Result<(), String> {
     let stored = partitions.log_dirs().registrations();
     let found = stale(&stored).or_else(|| forgotten(&stored, image)).or_else(|| missing(partitions, &stored, image));
@@ -39,7 +40,7 @@ fn stale(stored: &[DirRegistration]) -> Option<String> {
     ))
 }
 
-/// Metadata that is older than the records it describes.
+/// Detects metadata that is older than the records it describes.
 fn forgotten(stored: &[DirRegistration], image: &ClusterImage) -> Option<String> {
     let newest = stored.iter().max_by_key(|dir| dir.epoch)?;
     let epoch = newest.epoch.filter(|&epoch| epoch >= image.index.next_offset)?;
@@ -52,9 +53,9 @@ fn forgotten(stored: &[DirRegistration], image: &ClusterImage) -> Option<String>
     ))
 }
 
-/// Missing directories with the only copy of some partitions.
+/// Detects missing directories that hold the only copy of some partitions.
 fn missing(partitions: &Partitions, stored: &[DirRegistration], image: &ClusterImage) -> Option<String> {
-    // A disk that failed takes its partitions along, and no others.
+    // A failed disk affects only its own partitions.
     let lost = partitions.log_dirs().lost_ids()?;
     let present: BTreeSet<KafkaUuid> = stored.iter().map(|dir| dir.id).chain(lost).collect();
     let mut missing: BTreeMap<KafkaUuid, Vec<String>> = BTreeMap::new();

@@ -95,7 +95,7 @@ const GRACE: Duration = Duration::from_secs(2);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
-/// The setting that a new cluster takes over from the file of its first node.
+/// The setting that a new cluster inherits from the configuration file of its first node.
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// What a broker is started with.
@@ -103,7 +103,7 @@ pub struct Start {
     pub loaded: Loaded,
     /// `CLUSTER_ID` of the official image: the id of a new cluster.
     pub cluster_id: Option<String>,
-    /// Print where it listens and what an acknowledgement means.
+    /// Whether to log the listener addresses and the durability of acknowledgements.
     pub announce: bool,
 }
 
@@ -111,7 +111,7 @@ pub struct Start {
 pub struct Server {
     env: Env,
     network: Network,
-    /// `None` on a node that is no broker.
+    /// `None` on a node that is not a broker.
     lifecycle: Option<LifecycleHandle>,
     services: Arc<Services>,
     collector: Arc<Collector>,
@@ -126,8 +126,8 @@ impl Server {
         start_with_notice(env, start, &|| {}).await
     }
 
-    /// Starts a broker whose data is thrown away: its metadata is never synced. `seen` is called before any request is
-    /// served. The start fails as soon as `given_up` is ready, since it may wait for ever for other nodes.
+    /// Starts a broker with disposable data, whose metadata is never synced. `seen` is called before any request is
+    /// served. Startup may wait indefinitely for other nodes, so it fails as soon as `given_up` is ready.
     pub async fn start_throwaway(
         env: Env,
         start: Start,
@@ -162,8 +162,8 @@ impl Server {
         })
     }
 
-    /// Starts a broker on simulated disks. `seen` gets to see what is inside as soon as there is anything: long before
-    /// the broker is ready it may be in an ISR, or the active controller.
+    /// Starts a broker on simulated disks. `seen` receives the broker's internals as soon as they exist, because the
+    /// broker may be in an ISR, or be the active controller, long before it is ready.
     pub async fn start_simulated(
         env: Env,
         start: Start,
@@ -231,7 +231,7 @@ impl Server {
             }
             None => collector.state.store(broker_state::RUNNING, Ordering::Relaxed),
         }
-        // No client may get in by a static setting that a dynamic one replaces.
+        // No client may authenticate through a static setting that a dynamic setting overrides.
         security::renew(&services).await;
         opens();
         network.open();
@@ -255,13 +255,13 @@ impl Server {
         self.metrics_address
     }
 
-    /// A client inside this process with the rights and quotas of `principal` at `address`, on every broker of the
-    /// cluster. The caller has authenticated it. `None` on a node that is no broker.
+    /// An in-process client with the permissions and quotas of `principal` at `address`, on every broker of the
+    /// cluster. The caller must have authenticated the principal. `None` on a node that is not a broker.
     pub fn client(&self, principal: Principal, address: SocketAddr, client_id: &str) -> Option<KafkaClient> {
         self.lifecycle.is_some().then(|| ottla_api::in_process_client(&self.services, principal, address, client_id))
     }
 
-    /// What handlers see; for tests that look inside.
+    /// The services that request handlers use, for tests that inspect the broker's internals.
     pub fn services(&self) -> &Arc<Services> {
         &self.services
     }
@@ -288,7 +288,7 @@ impl Server {
         enabled && self.services.metadata.image().brokers.len() > 1
     }
 
-    /// Moves leaderships to other brokers, answers requests in flight, writes what is queued, closes the disks.
+    /// Moves leaderships to other brokers, completes requests in flight, flushes queued writes and closes the disks.
     pub async fn stop(self) {
         self.collector.state.store(broker_state::SHUTTING_DOWN, Ordering::Relaxed);
         self.web.stop().await;
@@ -300,7 +300,7 @@ impl Server {
         self.env.abort_all();
     }
 
-    /// Ends as if its process were killed: no leadership moves, and no request is answered.
+    /// Stops as if the process were killed: no leadership moves, and no request gets a response.
     pub fn crash(self) {
         self.env.abort_all();
         self.services.partitions.log_dirs().close(false);
@@ -327,7 +327,7 @@ pub fn start_durable<'a>(
 async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
     lifecycle.running().await?;
     services.reconciled().await;
-    // Such a start accepts an outdated key ring.
+    // An unclean start accepts an outdated key ring.
     if services.config.load().broker().ottla_unclean_start_enable && services.partitions.key_ring().is_some() {
         DiskCare(&services.partitions).inspect_all_logs();
     }
@@ -346,7 +346,7 @@ async fn start_reconciler(
     env.blocking(move || Reconciler::new(&of_task, &partitions, config, incarnation)).await
 }
 
-/// Serves requests, and keeps to the settings about connections as they change.
+/// Serves requests, and applies the connection settings as they change.
 fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiver<Arc<Config>>) -> Network {
     let limits = limits_of(&services.config.load());
     let quotas = services.quotas.clone();
@@ -433,7 +433,7 @@ async fn report_to_controller(env: Env, partitions: Partitions, metadata: Metada
     tokio::join!(isrs.run(), reports_of_directories.run());
 }
 
-/// The limits in the settings, and no more connections than leave file descriptors to the data files.
+/// The configured network limits, with connections capped so that enough file descriptors remain for data files.
 fn limits_of(config: &Config) -> NetworkLimits {
     let limits = NetworkLimits::of(config);
     NetworkLimits { connections_max: limits.connections_max.min(descriptors::connections_max()), ..limits }
@@ -450,7 +450,7 @@ async fn limit(network: Network, mut settings: watch::Receiver<Arc<Config>>) {
     }
 }
 
-/// Opens the disks. A process that was just killed may still hold its locks for a moment: they are waited for.
+/// Opens the disks. Waits briefly for their locks, which a process that was just killed may still hold.
 async fn open_disks(env: &Env, settings: BrokerSettings, new: NewNode) -> Result<Disks, String> {
     let deadline = env.now() + LOCK_TIMEOUT;
     loop {
@@ -485,7 +485,8 @@ impl QuorumDisk {
     }
 }
 
-/// Checks with the settings of the start, unless the switch for old clients has changed: it admits further keys.
+/// Validates against the startup configuration, unless the setting for old clients has changed, because that setting
+/// allows additional keys.
 fn settings_check(live: &Arc<ArcSwap<Config>>) -> ottla_metadata::SettingsCheck {
     let first = live.load_full();
     let live = live.clone();
@@ -526,7 +527,7 @@ async fn start_metadata(
         replication_factor: i16::try_from(broker.default_replication_factor).unwrap_or(i16::MAX),
     };
     let settings_check = settings_check(live);
-    // Without syncs a crash may have taken what was acknowledged, whatever the directories remember.
+    // Without syncs, a crash may have lost acknowledged records, regardless of what the directories have recorded.
     let remembering = broker.ottla_sync_before_ack.then(|| partitions.log_dirs().clone());
     let remembered = env.blocking(move || remembering?.last_registration()).await;
     let previous_epoch = remembered.map_or(-1, |registration| registration.epoch);
@@ -547,7 +548,8 @@ async fn start_metadata(
         },
         quorum,
         bootstrap_features,
-        // What counts as in sync is the cluster's to say, not each broker's (KIP-966): Kafka writes it down as well.
+        // The minimum ISR is a cluster-wide setting, not a per-broker one (KIP-966). Kafka also stores it in the
+        // metadata.
         bootstrap_settings: SettingMap::from([(MIN_ISR.to_owned(), broker.min_insync_replicas.to_string())]),
         rules: Rules { topic_defaults, settings_check, controller: controller_settings(config) },
         security: security.clone(),
@@ -566,7 +568,7 @@ async fn start_metadata(
     Ok(metadata)
 }
 
-/// Refuses a start on directories that are incomplete, or a copy of another node's.
+/// Fails startup if the directories are incomplete, or are a copy of another node's.
 async fn check_data(
     env: &Env,
     config: &Config,
@@ -589,7 +591,7 @@ fn feature_ranges() -> FeatureRanges {
     supported_features().iter().map(|feature| (feature.name.to_owned(), (feature.min, feature.max))).collect()
 }
 
-/// What this broker's own configuration provides. The controller applies the dynamic settings.
+/// The capabilities that this broker's own configuration provides. The controller applies the dynamic settings.
 fn capabilities(config: &Config, partitions: &Partitions) -> Vec<(String, (i16, i16))> {
     let provided = Capability::ALL.into_iter().filter(|capability| match capability {
         Capability::RootKey => config.broker().root_key_source().is_some(),
@@ -656,8 +658,9 @@ async fn health(
     Ok(Health::new(services.clone(), QuorumRequest::new(services.metadata.clone(), seeds), formatted))
 }
 
-/// Serves metrics and health, and answers the inquiry about this node. That response contains the node's health, so
-/// only a simulated node may omit the checks: if it has no such listener, and does not write a log (`announces`).
+/// Serves metrics and health checks, and responds to the admin request for this node's status. That response contains
+/// the node's health, so the checks may be omitted only by a simulated node that has no metrics listener and does not
+/// write a log (`announces`).
 async fn observe(
     services: &Arc<Services>,
     (network, web): (&Network, &Arc<WebServices>),
@@ -675,7 +678,7 @@ async fn observe(
     }
     collector.serve_admin_requests();
     hanging_transactions::start(services, &collector);
-    // A simulation runs for hours of its own time, and has no use for the history.
+    // A simulation runs for hours of simulated time, and does not need the history.
     if !env.is_simulated() {
         spawn_vital(env, "history", collector.clone().keep_history());
     }

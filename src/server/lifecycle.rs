@@ -4,9 +4,9 @@
 //! registering ──registered──> recovering ──registration applied, unfenced──> running ──> shutting down ──> shut down
 //! ```
 //!
-//! Invariants: a broker is not unfenced before it has applied the metadata up to its own registration. It serves during
-//! a controlled shutdown until the controller has moved its leaderships. A shutdown without a controller that answers
-//! takes [`NO_CONTROLLER_TIMEOUT`] at most; acknowledged records are on disk.
+//! Invariants: a broker is not unfenced before it has applied the metadata up to its own registration. It keeps serving
+//! during a controlled shutdown until the controller has moved its leaderships. If no controller responds, a shutdown
+//! takes at most [`NO_CONTROLLER_TIMEOUT`]; acknowledged records are on disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +27,15 @@ use ottla_storage::dirs::LastRegistration;
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The longest pause of a broker that is not registered: while there is no controller, and after a refusal.
+/// The maximum back-off between registration attempts while there is no controller. `REFUSAL_RETRY_MAX` applies after a
+/// rejection.
 const ELECTION_RETRY_MAX: Duration = Duration::from_millis(100);
 const REFUSAL_RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// Interval of heartbeats during a controlled shutdown.
 const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Timeout of a controlled shutdown while no controller answers.
+/// Timeout of a controlled shutdown while no controller responds.
 const NO_CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -50,7 +51,7 @@ pub(super) enum LifecycleState {
     /// Drained and unregistered: this process does not register again.
     Removed,
     ShuttingDown,
-    /// The controlled shutdown is complete, or no controller answers.
+    /// The controlled shutdown is complete, or no controller responds.
     ShutDown,
     /// The broker cannot be part of this cluster; a sentence for the operator.
     Failed(String),
@@ -63,7 +64,7 @@ pub(super) struct Lifecycle {
     metadata: Metadata,
     partitions: Partitions,
     registration: Registration,
-    /// A change wakes the task: a heartbeat says which directories are cordoned.
+    /// A change wakes the task, because heartbeats report which directories are cordoned.
     settings: watch::Receiver<Arc<Config>>,
 }
 
@@ -104,11 +105,11 @@ impl LifecycleHandle {
         }
     }
 
-    /// Shuts down in a controlled way: waits until the controller has moved the leaderships, or cannot be reached.
+    /// Performs a controlled shutdown: waits until the controller has moved the leaderships, or cannot be reached.
     pub(super) async fn shut_down(&self) {
         self.shut_down.send_replace(true);
         let mut state = self.state.clone();
-        // The task may have ended, then there is nothing to wait for.
+        // If the task has already ended, there is nothing to wait for.
         let _ = state.wait_for(|state| matches!(state, LifecycleState::ShutDown | LifecycleState::Failed(_))).await;
     }
 }
@@ -179,7 +180,7 @@ impl LifecycleTask {
                 EpochEnd::Removed => {
                     tracing::info!("this broker was drained and removed from the cluster; it can be stopped");
                     self.state.send_replace(LifecycleState::Removed);
-                    // Without a sender the node is ending too.
+                    // If the sender was dropped, the node is shutting down too.
                     let _ = self.shutting_down.wait_for(|is_stopping| *is_stopping).await;
                     self.state.send_replace(LifecycleState::ShutDown);
                     return;
@@ -315,7 +316,8 @@ impl LifecycleTask {
         }
     }
 
-    /// Copies what only other replicas have before this broker can be elected, unless a shutdown begins.
+    /// Copies the data that only other replicas have, before this broker can be elected. Stops early if a shutdown
+    /// begins.
     async fn complete_logs(&self) {
         let Lifecycle { connector, metadata, partitions, .. } = &self.of;
         let config = self.of.config();
@@ -328,16 +330,16 @@ impl LifecycleTask {
         }
     }
 
-    /// True while a broker that starts is not in its own metadata yet, though the controller has unfenced it: the
-    /// record is on its way. Its first client would learn of no broker at all, and librdkafka asks again only when it
-    /// next refreshes its metadata, which is after 5 minutes.
+    /// True while the controller has unfenced a starting broker, but that record has not yet reached the broker's own
+    /// metadata. Its first client would see no brokers at all, and librdkafka retries only at its next metadata
+    /// refresh, which is after 5 minutes.
     fn is_hidden_from_clients(&self) -> bool {
         let image = self.of.metadata.image();
         *self.state.borrow() == LifecycleState::Recovering
             && image.brokers.by_id(self.of.registration.id).is_none_or(|broker| broker.fenced)
     }
 
-    /// Waits for the next heartbeat; a shutdown that begins ends the pause, and so does a change of settings.
+    /// Waits until the next heartbeat is due. The start of a shutdown or a settings change ends the wait early.
     async fn wait(&mut self, pause: Duration, is_shutting_down: bool) {
         let LifecycleTask { of, shutting_down, .. } = self;
         if is_shutting_down {
@@ -392,14 +394,14 @@ impl LifecycleTask {
     }
 }
 
-/// The id that this process registers under. It names the `lock` that the process holds, by which the controller knows
-/// that the one before it has ended.
+/// The incarnation ID under which this process registers. It identifies the `lock` that the process holds, which lets
+/// the controller know that the previous process has ended.
 pub(super) fn incarnation(env: &Env, remembered: Option<LastRegistration>, lock: Option<u64>) -> KafkaUuid {
     match remembered {
-        // A run that never learnt of its registration has written nothing, so its incarnation is reused. With a new
-        // one, the stored epoch would look stale to the controller, as after an unclean shutdown. Without a stored
-        // epoch nothing is lost that way, and the incarnation must not name another process's lock: no epoch would
-        // reveal that to the controller.
+        // A run that never learned of its registration has written nothing, so its incarnation is reused. With a new
+        // incarnation, the stored epoch would look stale to the controller, as after an unclean shutdown. Without a
+        // stored epoch, a new incarnation loses nothing, and the incarnation must not identify another process's lock,
+        // because no epoch would reveal that to the controller.
         Some(LastRegistration { begun: Some(begun), epoch })
             if epoch >= 0 || lock.is_none_or(|it| it == lock_of(begun)) =>
         {

@@ -1,4 +1,4 @@
-//! Finds the memory limit of a broker that starts, and divides it.
+//! Determines the broker's memory limit at startup, and divides it among the components.
 
 use ottla_base::env::Env;
 use ottla_base::memory::{ASSUMED_LIMIT_BYTES, MemorySettings, MemoryShares, http_bytes, schema_bytes};
@@ -10,12 +10,12 @@ const REQUESTS: &str = "queued.max.request.bytes";
 const TAIL_CACHE: &str = "ottla.tail.cache.bytes";
 const COMPACTION: &str = "log.cleaner.dedupe.buffer.size";
 
-/// The memory limit that each network thread requires, and the threads that any limit allows. Each keeps buffers for
-/// TLS, for decompression and in the allocator.
+/// The memory limit required per network thread. `WORKERS_MIN` threads are allowed under any limit. Each thread keeps
+/// buffers for TLS, for decompression and in the allocator.
 const BYTES_PER_WORKER: u64 = 64 << 20;
 const WORKERS_MIN: usize = 4;
 
-/// The most network threads that the memory limit allows.
+/// The maximum number of network threads that the memory limit allows.
 pub fn workers_max(config: &Config) -> usize {
     let workers = limit(config, ottla_storage::idle_memory::limit()).bytes / BYTES_PER_WORKER;
     usize::try_from(workers).unwrap_or(usize::MAX).max(WORKERS_MIN)

@@ -1,4 +1,4 @@
-//! Starts the mirrors of a broker, and hands them to the inquiries about them.
+//! Starts a broker's mirrors, and makes them available to admin requests.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -8,11 +8,11 @@ use ottla_config::Config;
 use ottla_metadata::{MemberEndpoint, QuorumSettings, Timing};
 use ottla_peer::Address;
 
-/// As [`settings`], with what the operator has confirmed of the metadata's `directory`.
+/// Like [`settings`], but includes whether the operator has confirmed the metadata `directory`.
 pub(super) fn settings_on(config: &Config, addresses: &[(String, SocketAddr)], directory: KafkaUuid) -> QuorumSettings {
     let confirmed = config.broker().ottla_confirmed_directory_id.as_deref();
     let is_confirmed = confirmed.map(|id| id == "any" || KafkaUuid::parse(id) == Some(directory));
-    // The start itself writes the first users, as a format by hand would.
+    // Startup itself writes the initial users, as a manual format would.
     let format_confirms = is_confirmed.unwrap_or(config.first_users().is_empty());
     let formatted = is_confirmed == Some(true);
     let unconfirmed = (!format_confirms).then_some(directory);

@@ -1,7 +1,7 @@
-//! The start of a node on directories that `ottla restore` has made.
+//! Startup of a node on directories that `ottla restore` created.
 //!
-//! Invariants: the only voter of a cluster is recovered before its quorum starts, as by `ottla recover`. A copy of a
-//! dynamic voter does not start at another address, where it would take the voter's place.
+//! Invariants: the only voter of a cluster is recovered before its quorum starts, as `ottla recover` would do. A copy
+//! of a dynamic voter does not start at another address, where it would take the voter's place.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ pub(super) async fn recover(
     env.blocking(recover).await.map_err(|error: std::io::Error| format!("cannot recover this restored node: {error}"))
 }
 
-/// A broker deletes the marker of a restore when it registers. A controller of an earlier version has left it in place.
+/// A broker deletes the restore marker when it registers, but controllers of earlier versions left it in place.
 fn has_run_since_restore(stored: &StoredMetadata, directory: &Path) -> bool {
     let restored = fs::metadata(directory.join(RESTORED)).and_then(|marker| marker.modified()).ok();
     let Some(restored) = restored.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) else { return false };
@@ -64,7 +64,8 @@ fn has_run_since_restore(stored: &StoredMetadata, directory: &Path) -> bool {
         .any(|entry| matches!(entry.payload, StoredPayload::Round { wall_ms, .. } if is_later(wall_ms)))
 }
 
-/// Refuses a copy that would disturb its cluster, and warns of one that needs it.
+/// Fails startup for a restored copy that would disrupt its cluster, and warns about one that has to wait for its
+/// cluster.
 pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &QuorumSettings) -> Result<(), String> {
     let Some((_, path)) = partitions.log_dirs().paths().find(|(_, path)| is_unrecovered_copy(path)) else {
         return Ok(());

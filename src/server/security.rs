@@ -1,7 +1,8 @@
-//! Opens what the security settings name, and takes new certificates and login settings into use while the broker runs.
+//! Loads the resources that the security settings refer to, and applies new certificates and authentication settings at
+//! runtime.
 //!
-//! Certificate managers replace files in place, and `kafka-configs` names other ones. Both are noticed; connections
-//! that are open keep what they began with.
+//! Certificate managers replace files in place, and `kafka-configs` switches to different files. Both kinds of change
+//! are detected. Open connections keep the settings that they started with.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use ottla_security::token_keys::strimzi_rules;
 /// The interval at which the files are checked for changes.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Does all that a start does about security, and listens nowhere. Returns the warnings, or why the start would end.
+/// Performs all the security steps of startup without binding a listener. Returns the warnings, or the reason why
+/// startup would fail.
 pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, String> {
     if let Some(source) = config.broker().root_key_source().map(str::to_owned) {
         env.blocking(move || RootKeys::load(&source)).await.map_err(|why| why.to_string())?;
@@ -28,7 +30,8 @@ pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, S
     Ok(open(env, config).await?.warnings(env.wall_ms()))
 }
 
-/// Reads stores and login files, and asks identity providers for their keys and for this node's first token.
+/// Reads key stores, trust stores and JAAS files, and requests the identity providers' keys and this node's first
+/// token.
 pub(super) fn open<'a>(env: &'a Env, config: &'a Config) -> BoxFuture<'a, Result<SecuritySettings, String>> {
     Box::pin(async move {
         ottla_connect::check_stores(env, config).await.map_err(|error| error.to_string())?;
@@ -59,7 +62,8 @@ pub(super) fn open<'a>(env: &'a Env, config: &'a Config) -> BoxFuture<'a, Result
     })
 }
 
-/// Warns of what is weak, and follows the files, the settings and the identity providers, for ever.
+/// Warns about weak settings, and watches the files, the settings and the identity providers for as long as the broker
+/// runs.
 pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc<Config>>) {
     if !services.logins.settings.is_used() {
         return;
@@ -82,7 +86,7 @@ pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc
     });
 }
 
-/// Has new connections use what the settings in force and their files say now.
+/// Reloads the effective security settings and their files for use by new connections.
 pub(super) async fn renew(services: &Services) {
     if !services.logins.settings.is_used() {
         return;

@@ -1,4 +1,4 @@
-//! The end of a broker whose disks are faulty: a hung disk must not block the shutdown, and a damaged index asks for a
+//! Shutdown of a broker with faulty disks: a hung disk must not block the shutdown, and a damaged index requires a
 //! restart.
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub enum AfterStop {
 }
 
 impl AfterStop {
-    /// Of the broker that had these services.
+    /// Determines the action for the stopped broker that had these services.
     pub fn of(services: &Services) -> AfterStop {
         match DiskCare(&services.partitions).is_rebuilding_index() {
             _ if is_hung(services) => AfterStop::Abandon,
@@ -57,7 +57,7 @@ pub(super) async fn close_disks(services: &Services) {
     }
 }
 
-/// Waits until the data directories make the broker end, and returns the reason.
+/// Waits until a data directory failure forces the broker to stop, and returns the reason.
 pub(super) async fn disks_failed(services: &Services) -> String {
     let rebuild_due = || DiskCare(&services.partitions).index_rebuild_due(&services.env);
     tokio::select! {

@@ -1,4 +1,4 @@
-//! Gives a broker its tier, and starts the tier's tasks. Neither waits for the bucket.
+//! Sets up a broker's tiered storage and starts its tasks. Neither step waits for the bucket.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! The console, the schema registry and the REST proxy: binds their ports, and gives them what they need of the broker.
+//! Binds the ports of the console, the schema registry and the REST proxy, and connects these services to the broker.
 //!
-//! Invariant: a service whose listener is not set opens no port and runs no code. The registry also answers for the
-//! proxy, the console and topics with validation, and is made when one of them first needs it.
+//! Invariant: a service whose listener is not set opens no port and runs no code. The registry also serves the proxy,
+//! the console and topics with schema validation, and is created when one of them first needs it.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
@@ -29,9 +29,11 @@ pub(super) struct WebServices {
 }
 
 impl WebServices {
-    /// Clients wait in the kernel's queue until [`WebServices::open`]. The error is a sentence for the operator.
+    /// Binds the ports. Clients wait in the kernel's accept queue until [`WebServices::open`]. The error is a sentence
+    /// for the operator.
     ///
-    /// Only a broker that `is_program` takes the console's default port: one inside another program asks for it.
+    /// The console's default port is used only if `is_program` is true. A broker embedded in another program must
+    /// configure the port explicitly.
     pub(super) async fn bind(
         services: &Arc<Services>,
         registry: Arc<LazyRegistry>,
@@ -78,7 +80,7 @@ impl WebServices {
         }
     }
 
-    /// The consumers of the proxy leave their groups.
+    /// Makes the REST proxy's consumers leave their groups.
     pub(super) async fn stop(&self) {
         if let Some((_, proxy)) = &self.proxy {
             proxy.stop().await;
@@ -92,7 +94,7 @@ impl WebServices {
         }
     }
 
-    /// The series of the services that are in use.
+    /// The metric series of the services that are in use.
     pub(super) fn readings(&self) -> Vec<ServiceSeries> {
         let mut readings = Vec::new();
         let mut note = |metric, labels: &[&str], value: u64| {
@@ -126,7 +128,7 @@ impl WebServices {
         readings
     }
 
-    /// With their names in metrics and in the log.
+    /// The active listeners, each with its name in metrics and its name in the log.
     fn listeners(&self) -> impl Iterator<Item = (&'static str, &'static str, &WebListener)> {
         let registry = self.registry_listener.iter().map(|listener| ("registry", "schema registry", &**listener));
         let console = self.console.iter().map(|console| ("console", "console", &*console.listener));
@@ -134,7 +136,7 @@ impl WebServices {
     }
 }
 
-/// The registry of this node, which Produce asks from now on.
+/// Sets up this node's schema registry, which Produce uses for schema validation from now on.
 pub(super) fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRegistry> {
     let running = Arc::downgrade(services);
     let here = (Ipv4Addr::LOCALHOST, 0).into();
@@ -155,7 +157,8 @@ pub(super) fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRe
     registry
 }
 
-/// The port that `ottla.{service}.listener` names. Nodes share their settings, so a controller passes over it.
+/// Binds the port that `ottla.{service}.listener` specifies. Nodes share their settings, so a controller-only node
+/// ignores it.
 async fn listener(
     services: &Arc<Services>,
     service: &'static str,

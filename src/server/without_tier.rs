@@ -1,10 +1,11 @@
-//! Refuses the start of a broker without `ottla.tier.url` in a cluster whose consumers need the tier.
+//! Fails startup for a broker without `ottla.tier.url` in a cluster whose consumers need the tier.
 
 use ottla_base::phrases::counted;
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 
-/// A broker that has no metadata yet passes; it reports the condition `tier_fails` once it knows.
+/// A broker that has no metadata yet passes this check, and reports the `tier_fails` condition once it has the
+/// metadata.
 pub(super) fn check(config: &Config, image: &ClusterImage) -> Result<(), String> {
     if config.has_tier() || config.broker().ottla_unclean_start_enable || !image.tier.is_used() {
         return Ok(());

@@ -81,7 +81,7 @@ pub struct AbortedTransactions {
 }
 
 impl AbortedTransactions {
-    /// The index of a log that was just opened; `stored` tells whether it has rows on disk.
+    /// Creates the index of a log that was just opened. `stored` is true if the log has rows on disk.
     pub fn stored(stored: bool) -> AbortedTransactions {
         AbortedTransactions { stored, newest: VecDeque::new() }
     }
@@ -91,7 +91,7 @@ impl AbortedTransactions {
         self.stored
     }
 
-    /// The row of a transaction was written that is older than all in memory.
+    /// Records that a row was written for a transaction older than all those in memory.
     pub fn note_stored(&mut self) {
         self.stored = true;
     }
@@ -108,7 +108,7 @@ impl AbortedTransactions {
         while self.newest.pop_front_if(|oldest| kept_from.is_none_or(|from| oldest.last_offset < from)).is_some() {}
     }
 
-    /// The log was truncated and ends at `to`.
+    /// Removes the transactions that end at or after `to`, after the log was truncated to that offset.
     pub fn truncate(&mut self, to: Offset) {
         while self.newest.pop_back_if(|newest| newest.last_offset >= to).is_some() {}
     }

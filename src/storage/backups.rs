@@ -1,7 +1,7 @@
-//! The on-disk layout of a backup: one numbered folder for each of the broker's data directories, and a manifest.
+//! The on-disk layout of a backup: one numbered subdirectory for each of the broker's data directories, and a manifest.
 //!
-//! Invariants: the manifest is written last, after everything else is on stable storage, so a folder without one is not
-//! a backup. Other users of the machine can never read any part of a copy, since it holds records and passwords.
+//! Invariants: the manifest is written last, after everything else is on stable storage, so a directory without one is
+//! not a backup. Other users of the machine can never read any part of a copy, since it holds records and passwords.
 
 pub(crate) mod last_backup;
 pub mod staging;
@@ -21,18 +21,18 @@ use ottla_base::{formats, system};
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";
 
-/// The folder in a data directory that holds the links of a running backup.
+/// The subdirectory of a data directory that holds the hard links of a running backup.
 pub const STAGING: &str = "backup.tmp";
 
 const FORMAT: u32 = formats::BACKUP_1.marker();
 
-/// The folder that an empty ext4 volume has. Only root may enter it.
+/// The directory that an empty ext4 volume contains. Only root may access it.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// The permission bits for other users.
 const OTHERS: u32 = 0o007;
 
-/// The size of one read of a copy, and the alignment that its buffer has at least.
+/// The read size when copying a file, and the minimum alignment of the copy buffer.
 const COPY_BYTES: usize = 2 << 20;
 const PAGE_BYTES: usize = 4096;
 
@@ -48,13 +48,13 @@ pub(crate) struct FilePrefix {
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     pub format: u32,
-    /// The program that made it.
+    /// The Ottla version that created the backup.
     pub program: String,
     pub cluster_id: String,
     pub node_id: i32,
     /// When the backup was requested. It contains everything acknowledged before then.
     pub begun_ms: WallMillis,
-    /// Where the data directories were, in the order of the folders `1`, `2`, ...
+    /// The original paths of the data directories, in the order of the subdirectories `1`, `2`, ...
     pub directories: Vec<PathBuf>,
     /// Path and size of every file.
     pub files: Vec<(PathBuf, u64)>,
@@ -64,7 +64,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of the backup in `folder`; `None` if the folder has none.
+    /// Reads the manifest of the backup in `folder`; `None` if the directory has none.
     pub fn read(folder: &Path) -> Result<Option<Manifest>, String> {
         let path = folder.join(MANIFEST);
         let failed = |what: &dyn std::fmt::Display| format!("{}: {what}", path.display());
@@ -83,7 +83,7 @@ impl Manifest {
         Ok(Some(manifest))
     }
 
-    /// Its data directories in `folder`.
+    /// The paths of the backup's data directories in `folder`.
     pub fn folders(&self, folder: &Path) -> impl Iterator<Item = PathBuf> {
         (1..=self.directories.len()).map(|number| folder.join(number.to_string()))
     }
@@ -127,7 +127,8 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
         return Err(io::Error::other("is not empty"));
     }
     match close(folder) {
-        // The root of a volume may belong to another user. The folders that a copy creates in it are closed.
+        // The root of a volume may belong to another user. The directories that a copy creates in it still deny access
+        // to other users.
         Err(failure) if failure.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         closed => closed,
     }
@@ -192,7 +193,8 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies a file with its modification time, by which a rebuild of the index tells the newer of two copies of a batch.
+/// Copies a file and preserves its modification time, which an index rebuild uses to find the newer of two copies of a
+/// batch.
 pub fn copy_with_time(from: &Path, to: &Path) -> io::Result<()> {
     FilePrefix { path: from.to_owned(), bytes: fs::metadata(from)?.len() }.copy(to, &mut |_| Ok(())).map(drop)
 }
@@ -215,15 +217,16 @@ impl FilePrefix {
         fs::hard_link(from, &self.path).or_else(|_| source.copy(&self.path, &mut |_| Ok(())).map(drop))
     }
 
-    /// Replaces the file by a copy of these bytes that shares nothing with it.
+    /// Replaces the file with an independent copy of this prefix.
     pub(crate) fn replace_by_copy(&self) -> io::Result<()> {
         let copy = self.path.with_extension("copy");
         self.copy(&copy, &mut |_| Ok(()))?;
         fs::rename(&copy, &self.path)
     }
 
-    /// Copies the bytes as they are on the device, and leaves the page cache as it is: a broker may trust its pages.
-    /// `after_write` gets the copy after each write. Returns the copy, which has the file's mode and time.
+    /// Copies the bytes as they are on the device, without changing the page cache, because a broker may trust its
+    /// cached pages. `after_write` is called with the copy after each write. Returns the copy, which has the file's
+    /// mode and modification time.
     fn copy(&self, to: &Path, after_write: &mut dyn FnMut(&File) -> io::Result<()>) -> io::Result<File> {
         let direct = system::open_direct(File::options().read(true), &self.path, PAGE_BYTES)?;
         let mut source = direct.map_or_else(|| File::open(&self.path), Ok)?;
@@ -242,7 +245,7 @@ impl FilePrefix {
             left -= count;
             after_write(&copy)?;
         }
-        // Some network file systems cannot set times, and the copy is complete without.
+        // Some network file systems cannot set times, and the copy is complete without them.
         let _ = copy.set_modified(metadata.modified()?);
         Ok(copy)
     }
@@ -255,7 +258,7 @@ fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Removes all permissions of other users from a file or folder.
+/// Removes all permissions of other users from a file or directory.
 fn close(path: &Path) -> io::Result<()> {
     match fs::metadata(path)?.mode() {
         mode if mode & OTHERS == 0 => Ok(()),

@@ -83,7 +83,7 @@ pub fn dirt(
     dirt
 }
 
-/// A run of chunks that Kafka would have in one file.
+/// Consecutive chunks that Kafka would store in one segment file.
 struct Segment {
     /// The timestamp of its first record, or a little later: a chunk stores only its largest timestamp.
     began_ms: i64,
@@ -144,13 +144,13 @@ pub struct Pass {
     start: PassStart,
     horizon: Horizon,
     keys: KeyOffsets,
-    /// The first offset whose key was not learnt.
+    /// The first offset whose key has not been added to the key table.
     learnt_to: Offset,
     full: bool,
     /// Loaded at the first transactional batch.
     aborted: Option<AbortedRanges>,
     transactions: Transactions,
-    /// Without it, only plain batches can be read.
+    /// The log's cipher. Without it, only unencrypted batches can be read.
     cipher: Option<LogCipher>,
 }
 
@@ -162,12 +162,12 @@ impl Pass {
         Pass { engine, number, start, horizon, keys, learnt_to, full: false, aborted, transactions, cipher: None }
     }
 
-    /// Opens the batches with `cipher`, and stores those that change with it.
+    /// Uses `cipher` to decrypt the batches, and to encrypt those that change.
     pub fn with_cipher(self, cipher: LogCipher) -> Pass {
         Pass { cipher: Some(cipher), ..self }
     }
 
-    /// The chunks to learn from, in order.
+    /// The dirty chunks from which the key table is built, in order.
     pub fn dirty_chunks(&self) -> Vec<Chunk> {
         self.start.chunks.iter().filter(|chunk| chunk.next_offset > self.start.dirt.from).copied().collect()
     }
@@ -202,12 +202,12 @@ impl Pass {
         Ok(true)
     }
 
-    /// The first offset that this pass learns from.
+    /// The first offset whose key this pass adds to the key table.
     pub fn begin(&self) -> Offset {
         self.start.dirt.from
     }
 
-    /// The first offset that this pass leaves dirty, once everything is learnt.
+    /// The first offset that this pass leaves dirty. Valid once the key table is complete.
     pub fn end(&self) -> Offset {
         self.learnt_to
     }
@@ -258,7 +258,7 @@ impl Pass {
         Ok(rewrite)
     }
 
-    /// Cleans a batch as it is stored. A rewritten one is returned as it is to be stored.
+    /// Cleans a batch in its stored form. A rewritten batch is also returned in its stored form.
     fn clean_stored(&mut self, header: &BatchHeader, stored: &Bytes) -> Result<Cleaned, String> {
         if header.next_offset() <= self.start.log_start {
             return Ok(Cleaned::Removed);
@@ -272,7 +272,7 @@ impl Pass {
         }
     }
 
-    /// The plain batch of a stored one, and its header.
+    /// Decrypts a stored batch if necessary, and returns its header and its plaintext.
     fn opened(&self, header: &BatchHeader, stored: &Bytes) -> Result<(BatchHeader, Bytes), String> {
         let Some(cipher) = &self.cipher else { return Ok((*header, stored.clone())) };
         let batch = cipher.open(stored.clone()).map_err(|error| self.unreadable(header, &error))?;

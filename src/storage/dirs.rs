@@ -1,8 +1,9 @@
 //! A data directory: its identity, its lock, its format, and the logs that were found in it.
 //!
-//! Invariants: one process uses a directory at a time (an advisory lock, held as long as the [`DataDir`] exists);
-//! `meta.properties` is Kafka's (version=1, cluster.id, node.id, directory.id), because official tools read it; a
-//! directory of another cluster, of another node or of a newer format is refused before anything is written.
+//! Invariants: one process uses a directory at a time (an advisory lock, held as long as the [`DataDir`] exists).
+//! `meta.properties` has Kafka's format (version=1, cluster.id, node.id, directory.id), because the official tools read
+//! it. A directory that belongs to another cluster or node, or has a newer format, is rejected before anything is
+//! written.
 
 mod ballast;
 mod care;
@@ -38,16 +39,17 @@ use ottla_base::system::{self, VolumeSpace};
 use ottla_base::version::LATEST_LEVEL;
 use ottla_encryption::KeyRing;
 
-/// Version of everything below a data directory. A newer one is refused. It is one more than the number of the storage
-/// format in the docs.
+/// The format version of everything in a data directory. A newer version is rejected. It is one more than the storage
+/// format number in the docs.
 pub const FORMAT_VERSION: u16 = formats::STORAGE_2.marker();
-/// The version of a directory from its first use with a key ring on, so that programs without encryption refuse it.
+/// The format version of a directory once it has been used with a key ring, so that versions of Ottla without
+/// encryption reject it.
 pub const FORMAT_VERSION_ENCRYPTED: u16 = formats::STORAGE_3.marker();
-/// What a copy takes beyond its batches: a table, padding and two commits.
+/// The space that a copy needs in addition to its batches: a table, padding and two commits.
 const COPY_OVERHEAD_BYTES: u64 = 16 << 10;
 /// The two versions of storage format 4, which a directory gets before its first packed row: plain and encrypted.
 pub const FORMAT_VERSIONS_PACKED: [u16; 2] = formats::STORAGE_4.marker_at(LATEST_LEVEL).expect("a supported level");
-/// The oldest version that is opened, and converted.
+/// The oldest format version that can be opened and converted.
 pub const FORMAT_VERSION_MIN: u16 = formats::STORAGE_1.marker();
 
 /// A marker file in a directory that was restored from a backup. It is deleted once a broker has registered.
@@ -193,7 +195,7 @@ impl LockedDir {
     }
 }
 
-/// The failure of `action` in the data directory `path`, with the cure if this process lacks the permission.
+/// Builds the error for a failed `action` in the data directory `path`, with a remedy if this process lacks permission.
 fn unwritable(path: &Path, action: &str, error: &io::Error) -> NotTaken {
     let mut why = format!("log.dirs: cannot {action}: {error}");
     if error.kind() == io::ErrorKind::PermissionDenied {
@@ -264,8 +266,8 @@ fn space_of(path: &Path) -> Option<Space> {
 /// The broker's last registration with the controller, as a data directory stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastRegistration {
-    /// The last broker epoch that the broker learnt. The directory still has everything acknowledged in that epoch. -1
-    /// if unknown.
+    /// The last broker epoch that the broker received, or -1 if unknown. The directory still has everything
+    /// acknowledged in that epoch.
     pub epoch: i64,
     /// The incarnation id of a later run that has started but written nothing yet. It may have registered.
     pub begun: Option<KafkaUuid>,
@@ -341,7 +343,7 @@ pub struct DataDir {
     holder: Holder,
 }
 
-/// A write of the format row, with the number that the next log gets.
+/// Builds a write of the format row, which includes the number that the next log will get.
 fn format_row(version: u16, next_number: LogNumber) -> Write {
     let mut write = Write::new();
     let row = [&version.to_be_bytes()[..], &next_number.to_be_bytes()].concat();
@@ -444,8 +446,8 @@ impl DataDir {
         &self.home.engine
     }
 
-    /// Lets the logs use the node's key ring. From now on the directory never opens without it, nor in a program that
-    /// knows no encryption. Blocking.
+    /// Lets the logs use the node's key ring. From then on, the directory cannot be opened without the key ring, or by
+    /// a version of Ottla without encryption. Blocking.
     pub fn use_key_ring(&self, ring: &KeyRing) -> Result<(), StorageFailure> {
         let next = self.next_number.lock();
         let is_packed = FORMAT_VERSIONS_PACKED.contains(&self.version.load(Ordering::Relaxed));
@@ -454,7 +456,8 @@ impl DataDir {
             let (tell, told) = std::sync::mpsc::sync_channel(1);
             let write = format_row(version, *next).when_done(move |outcome| drop(tell.send(outcome)));
             self.home.engine.submit(write)?;
-            // The lane of a simulated disk is a task of this thread. It, too, writes the row before any envelope.
+            // The write queue of a simulated disk is a task on this thread, so we cannot wait for it. It still writes
+            // the row before any envelope.
             if matches!(self.holder, Holder::Disk { .. }) && !self.home.engine.is_full() {
                 told.recv().unwrap_or_else(|_| Err(StorageFailure("the storage engine has stopped".into())))?;
             }
@@ -569,7 +572,7 @@ impl DataDir {
         Some(space)
     }
 
-    /// Waits until so much was written that it is time for [`DataDir::check_free_space`].
+    /// Waits until enough has been written that [`DataDir::check_free_space`] is due.
     pub async fn free_space_check_due(&self) {
         self.home.reserve.check_due().await;
     }
@@ -592,7 +595,7 @@ impl DataDir {
         self.home.engine.reclaim(self.space().map_or(u64::MAX, |space| space.usable_bytes / 2))
     }
 
-    /// See [`Engine::keep_up`]. What the rules say about the disk is measured here.
+    /// See [`Engine::keep_up`]. This measures the disk space and sets the corresponding fields of `rules`.
     pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: MaintenanceRules) -> Result<bool, StorageFailure> {
         let directory = self.clone();
         let engine = &self.home.engine;
@@ -600,7 +603,8 @@ impl DataDir {
         let is_starved = reserve.is_starved();
         DirCare(self).raise_format()?;
         engine.set_space_wanted(is_starved);
-        // The reserve counts only appends, so it has to learn what the last run has written.
+        // The reserve counts only appends, so free space is measured again to account for what the last maintenance run
+        // wrote.
         if let Some(space) = env.priority_blocking(move || directory.checked_space()).await {
             // Live batches are copied before their old files are deleted. Only reclaiming may use the reserve for that.
             let beyond_reserve = space.usable_bytes.saturating_sub(reserve.bytes());
@@ -617,15 +621,15 @@ impl DataDir {
         Ok(has_more)
     }
 
-    /// Copies the directory, without the metadata store, to the folder `to`, while writes continue. Blocking.
+    /// Copies the data directory, without the metadata store, to the directory `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), String> {
         self.home.engine.back_up(&to.join("records")).map_err(|failure| failure.0)?;
         self.back_up_identity(to)
     }
 
-    /// Copies the files that a backup needs beside its records, after those.
+    /// Copies the files that a backup needs in addition to its records. Call it after the records have been copied.
     pub(crate) fn back_up_identity(&self, to: &Path) -> Result<(), String> {
-        // Noted after the records were copied, so that it asks for a ring with all of their keys.
+        // The note is written after the records were copied, so that it requires a key ring with all of their keys.
         if let Some(ring) = self.log_keys().ring() {
             ring.note().write(to).map_err(|error| error.to_string())?;
         }
@@ -638,7 +642,7 @@ impl DataDir {
         self.home.tail.bytes()
     }
 
-    /// Logs found or created here since the start.
+    /// The number of logs found or created in this directory since startup.
     pub fn logs_open(&self) -> usize {
         self.logs_open.load(Ordering::Relaxed)
     }
@@ -650,7 +654,7 @@ impl DataDir {
         Ok(logs)
     }
 
-    /// Creates an empty log; `done` tells when it is on disk.
+    /// Creates an empty log. `done` is called when it is on disk.
     pub fn create_log(
         &self,
         id: TopicIdPartition,
@@ -661,7 +665,7 @@ impl DataDir {
 
     /// Creates an empty future log, which will become a copy of the log in the directory `from`.
     pub fn create_future(&self, id: TopicIdPartition, from: KafkaUuid) -> Result<PartitionLog, StorageFailure> {
-        // Its row is queued before any batch of it, so it needs no wait of its own.
+        // Its row is queued before any of its batches, so there is no need to wait for it.
         self.number_log(|_| {}, |home, number, write| PartitionLog::create_future(home, number, id, from, write))
     }
 

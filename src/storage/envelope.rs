@@ -1,10 +1,11 @@
-//! An encrypted batch as it is stored. It is itself a well-formed batch, so the engine, its recovery and backups treat
-//! it as any other, and need no key.
+//! The envelope: the stored form of an encrypted batch. It is itself a well-formed batch, so the engine, its recovery
+//! and backups treat it like any other batch, and need no key.
 //!
-//! An envelope has the batch's header, with the codec 7, which Kafka does not have, and with a length and a CRC of its
-//! own. Then comes what [`DataKey::encrypt`] makes of the records, the batch's CRC and its attributes. That CRC is
-//! hidden because it would confirm a guess at the records. Topic id, partition and header are associated data, so an
-//! envelope opens only in its own place. A transaction's marker holds nothing of a user's, and stays plain.
+//! An envelope has the batch's header, with codec 7, which Kafka does not use, and with its own length and CRC. The
+//! header is followed by the output of [`DataKey::encrypt`] for the records, the batch's CRC and its attributes. That
+//! CRC is encrypted because it could confirm a guess at the records. The topic ID, partition and header are associated
+//! data, so an envelope can be decrypted only at its original position. Transaction markers contain no user data, and
+//! are not encrypted.
 
 use bytes::Bytes;
 
@@ -12,7 +13,7 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_encryption::{DataKey, ENCRYPTION_OVERHEAD_BYTES, KeyError, KeyRing, key_id_of};
 use ottla_records::{HEADER_BYTES, attributes, checksum, layout};
 
-/// The batch's CRC and attributes.
+/// The position of the batch's CRC and attributes, which are encrypted with the records.
 const HIDDEN: std::ops::Range<usize> = layout::CRC..layout::LAST_OFFSET_DELTA;
 /// How much longer an envelope is than its batch.
 pub const ENVELOPE_BYTES: usize = ENCRYPTION_OVERHEAD_BYTES + HIDDEN.end - HIDDEN.start;
@@ -25,7 +26,7 @@ pub fn is_envelope(stored: &[u8]) -> bool {
     stored.get(FLAGS).is_some_and(|flags| flags & CODEC == CODEC)
 }
 
-/// The id of the key that encrypted this stored batch; `None` if it is plain.
+/// The ID of the key that encrypted this stored batch; `None` if it is not encrypted.
 pub fn key_id(stored: &[u8]) -> Option<u64> {
     key_id_of(stored.get(HEADER_BYTES..).filter(|_| is_envelope(stored))?)
 }
@@ -35,7 +36,8 @@ pub fn plain_bytes(stored: &[u8]) -> usize {
     if is_envelope(stored) { stored.len().saturating_sub(ENVELOPE_BYTES) } else { stored.len() }
 }
 
-/// What to store of a whole plain batch: its envelope, or itself if it is a marker or there is no `key`.
+/// Returns the stored form of a whole plaintext batch: its envelope, or the batch itself if it is a marker or there is
+/// no `key`.
 pub fn store(key: Option<&DataKey>, id: TopicIdPartition, batch: &Bytes) -> Bytes {
     let Some(key) = key.filter(|_| !stays_plain(batch)) else { return batch.clone() };
     assert!(!is_envelope(batch), "a batch is encrypted once");
@@ -50,11 +52,11 @@ pub fn store(key: Option<&DataKey>, id: TopicIdPartition, batch: &Bytes) -> Byte
     stored.into()
 }
 
-/// The batch that [`store`] was given, byte for byte.
+/// Decrypts a stored batch. Returns the batch that was passed to [`store`], byte for byte.
 pub fn open(ring: Option<&KeyRing>, id: TopicIdPartition, stored: Bytes) -> Result<Bytes, KeyError> {
     let named = stored.get(HEADER_BYTES..).and_then(key_id_of);
     if !is_envelope(&stored) {
-        // Records that begin with the random id of a key are an envelope whose codec was changed.
+        // If the records begin with the random ID of a key, this is an envelope whose codec was modified.
         let is_disguised = ring.zip(named).is_some_and(|(ring, key)| ring.generation_of(key).is_some());
         return if is_disguised { Err(KeyError::Changed) } else { Ok(stored) };
     }
@@ -71,12 +73,13 @@ pub fn open(ring: Option<&KeyRing>, id: TopicIdPartition, stored: Bytes) -> Resu
     Ok(batch.into())
 }
 
-/// True for the marker of a transaction.
+/// True for a transaction marker, which is never encrypted.
 pub(crate) fn stays_plain(batch: &[u8]) -> bool {
     batch.get(FLAGS).is_some_and(|flags| flags & attributes::CONTROL as u8 != 0)
 }
 
-/// Topic id, partition, and the envelope's header with zeros for its length and CRC, which follow from the rest.
+/// The associated data: topic ID, partition, and the envelope's header with zeros for its length and CRC, which are
+/// derived from the rest.
 fn associated(id: TopicIdPartition, head: &[u8]) -> [u8; 20 + HEADER_BYTES] {
     let mut associated = [0; 20 + HEADER_BYTES];
     associated[..16].copy_from_slice(&id.topic.0.to_be_bytes());

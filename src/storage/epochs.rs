@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
-/// Answer for an epoch that is not known: epoch and offset -1 (`UNDEFINED_EPOCH`, `UNDEFINED_EPOCH_OFFSET`).
+/// The result for an unknown epoch: epoch and offset -1 (`UNDEFINED_EPOCH`, `UNDEFINED_EPOCH_OFFSET`).
 pub const UNDEFINED: (LeaderEpoch, Offset) = (-1, -1);
 
 /// Where an epoch began.
@@ -16,7 +16,7 @@ pub struct EpochStart {
     pub start: Offset,
 }
 
-/// The history, oldest first.
+/// The leader epoch history of a partition, oldest first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Epochs {
     entries: Vec<EpochStart>,
@@ -80,7 +80,8 @@ impl Epochs {
         changed
     }
 
-    /// Notes that the log starts at `start` now, with batches of `epoch` up to its old start.
+    /// Extends the history back to `start`, the new log start. The batches from there to the old log start have
+    /// `epoch`.
     pub fn extend_back(&mut self, epoch: LeaderEpoch, start: Offset) {
         match self.entries.first_mut() {
             Some(first) if epoch >= first.epoch => first.start = start,

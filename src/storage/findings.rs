@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_base::ids::Offset;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
     /// Nothing is lost: a leftover of a crash, which the next start cleans up.
@@ -16,7 +16,7 @@ pub enum Severity {
     Damage,
 }
 
-/// One thing that was found.
+/// One result of the check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     pub severity: Severity,
@@ -25,7 +25,7 @@ pub struct Finding {
     pub at: Option<u64>,
     /// `topic-partition`, where it is known.
     pub partition: Option<String>,
-    /// First and last offset concerned.
+    /// The first and last affected offset.
     pub offsets: Option<(Offset, Offset)>,
     pub what: String,
 }
@@ -43,7 +43,7 @@ impl Finding {
         Finding { severity, file: file.to_owned(), at, partition: None, offsets: None, what: what.into() }
     }
 
-    /// Names the partition, and the offsets if any, that are concerned.
+    /// Sets the affected partition, and the affected offsets if any.
     pub fn of_partition(mut self, partition: &str, offsets: Option<(Offset, Offset)>) -> Finding {
         self.partition = Some(partition.to_owned());
         self.offsets = offsets;

@@ -1,4 +1,5 @@
-//! The record of what a damaged index has lost, from its salvage until the data directory is consistent again.
+//! A file that records what a damaged index has lost. It exists from the salvage until the data directory is consistent
+//! again.
 //!
 //! Invariant: the file is on disk before the salvaged index replaces the damaged one.
 
@@ -20,7 +21,7 @@ const KEY_BYTES: usize = 15;
 /// The place after every key. The *place* of a key is the number that its bytes form when they are padded with zeros.
 pub(crate) const KEY_END: u128 = (1 << (8 * KEY_BYTES)) - 1;
 
-/// The keys of one family whose rows could not be read.
+/// A key range in one column family whose rows could not be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyGap {
     family: u8,
@@ -28,7 +29,7 @@ pub(crate) struct KeyGap {
     last: u128,
 }
 
-/// What is lost.
+/// The data lost from a damaged index.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct IndexLoss {
     /// Identifies the damaged index, until the new one has replaced it.
@@ -43,12 +44,12 @@ impl KeyGap {
         KeyGap { family: family as u8, first: *places.start(), last: *places.end() }
     }
 
-    /// The places of its keys, if it is a gap of `family`.
+    /// The range of the gap, as key places, if the gap is in `family`.
     pub(crate) fn places(&self, family: Family) -> Option<RangeInclusive<u128>> {
         (self.family == family as u8).then_some(self.first..=self.last)
     }
 
-    /// True if it holds a key from `first` to `last`, both included.
+    /// True if the gap contains any key from `first` to `last`, inclusive.
     pub(crate) fn overlaps(&self, family: Family, (first, last): (Key, Key)) -> bool {
         let first = place_of_key(first.as_slice());
         let last = place_of_key(last.as_slice());
@@ -81,7 +82,7 @@ pub(crate) fn place_of_key(key: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// The first key at a place: the one without zeros at its end.
+/// The smallest key at a place: the one without trailing zeros.
 pub(crate) fn key_at(place: u128) -> Key {
     let bytes = place.to_be_bytes();
     Key::of(&[&bytes[1..bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1)]])

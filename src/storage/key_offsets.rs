@@ -3,15 +3,15 @@
 //!
 //! Keys are stored as 128-bit hashes, so colliding keys would be treated as one. That happens neither by chance (one in
 //! 10^20 for a billion keys) nor on purpose (the hash is seeded). Invariant: memory stays within the given limit, even
-//! while the table grows; when the table is full, [`KeyOffsets::put`] refuses.
+//! while the table grows; when the table is full, [`KeyOffsets::put`] rejects new keys.
 
 use std::hash::{DefaultHasher, Hasher};
 
 use ottla_base::ids::Offset;
 
-/// Hash and offset, as Kafka counts `log.cleaner.dedupe.buffer.size`.
+/// The size of one slot (hash and offset), as Kafka counts it for `log.cleaner.dedupe.buffer.size`.
 const SLOT_BYTES: usize = 24;
-/// Slots that the smallest table has.
+/// The minimum number of slots in a table.
 const SLOTS_MIN: usize = 1024;
 
 /// A map from keys to their last offsets, in bounded memory.
@@ -60,7 +60,7 @@ impl KeyOffsets {
         self.table[at + 2].checked_sub(1).map(|offset| offset as Offset)
     }
 
-    /// Keys held.
+    /// The number of keys in the map.
     pub fn len(&self) -> usize {
         self.filled
     }

@@ -1,4 +1,4 @@
-//! The whole key space of a data directory on one page.
+//! The complete key space of a data directory.
 //!
 //! | family | kind | key after the kind byte | value | absence means |
 //! |---|---|---|---|---|
@@ -11,21 +11,21 @@
 //! | State | `Cleaned` | log u32 | version u8, first offset that compaction has not seen i64 | never compacted |
 //! | State | `BrokerEpoch` | – | broker epoch i64 | this broker never led anything |
 //! | State | `Siblings` | – | [`super::dirs::Siblings`] | no broker epoch was stored in all directories |
-//! | State | `Role` | log u32 | [`super::state::LogRole`] | the log is its partition's, and stays |
-//! | State | `Rewritten` | log u32 | [`super::rewrite_progress::RewriteProgress`] | no order, not encrypted |
+//! | State | `Role` | log u32 | [`super::state::LogRole`] | the current log, and not being moved |
+//! | State | `Rewritten` | log u32 | [`super::rewrite_progress::RewriteProgress`] | no job, not encrypted |
 //! | State | `Position` | – | file u32, byte u64 of the value log | no commit was flushed yet |
-//! | Batches | – | log u32, base offset i64 | place in the value log | sealed, deleted or not written |
+//! | Batches | – | log u32, base offset i64 | position in the value log | sealed, deleted or not written |
 //! | Blocks | – | see `engine/blocks.rs`, `engine/cuts.rs` and `engine/catalog.rs` | | nothing is sealed |
 //!
-//! Invariants: integers are big-endian and non-negative, so byte order is numeric order; a log number is never given
-//! twice, so rows that outlive their log (a crash between deletion and clean-up) can never be read as another log's.
+//! Invariants: integers are big-endian and non-negative, so byte order is numeric order. A log number is never reused,
+//! so rows that outlive their log (after a crash between deletion and cleanup) can never be read as another log's.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
 use ottla_base::ids::{Offset, ProducerId};
 
-/// The number of a log within its data directory, given at creation, never reused.
+/// The number of a log within its data directory. It is assigned at creation and never reused.
 pub type LogNumber = u32;
 
 /// Which column family a row lives in.
@@ -33,7 +33,7 @@ pub type LogNumber = u32;
 pub enum Family {
     /// Small rows that change with every append.
     State,
-    /// The record batches. Those that are not sealed yet have a row each, with their place in the value log.
+    /// The record batches. Each batch that is not sealed yet has a row with its position in the value log.
     Batches,
     /// The engine's index of sealed batches and of their files. Only the engine writes it.
     Blocks,
@@ -77,7 +77,7 @@ impl Key {
         Key { bytes, length: length as u8 }
     }
 
-    /// The key with these bytes; `None` if no key is that long.
+    /// The key with these bytes; `None` if they are too long for a key.
     pub fn from_slice(bytes: &[u8]) -> Option<Key> {
         (bytes.len() <= LONGEST).then(|| Key::of(&[bytes]))
     }
@@ -143,12 +143,12 @@ pub fn all_batches() -> (Key, Key) {
     (Key::of(&[&0u32.to_be_bytes()]), Key::of(&[&[0xff; LONGEST]]))
 }
 
-/// Key of a row of which a log has exactly one (`Log`, `Epochs`, `Cleaned`, `Role`, `Rewritten`).
+/// Key of a row that exists once per log (`Log`, `Epochs`, `Cleaned`, `Role`, `Rewritten`).
 pub fn of_log(kind: RowKind, log: LogNumber) -> Key {
     Key::of(&[&[kind as u8], &log.to_be_bytes()])
 }
 
-/// Key of a row of which a log has many, ordered by `number` (`Chunk`, `Producer`, `Aborted`).
+/// Key of a row that exists many times per log, ordered by `number` (`Chunk`, `Producer`, `Aborted`).
 pub fn numbered(kind: RowKind, log: LogNumber, number: i64) -> Key {
     Key::of(&[&[kind as u8], &log.to_be_bytes(), &(number as u64).to_be_bytes()])
 }

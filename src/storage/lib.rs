@@ -12,8 +12,8 @@
 //! 1. The batch is validated outside any lock.
 //! 2. Under the partition lock, its sequence number is checked, its offset is assigned, its rows are queued and it is
 //!    added to the tail cache.
-//! 3. The directory's write queue, called the *lane*, appends all queued writes to the value log as one commit with one
-//!    fsync, and passes the rows to RocksDB.
+//! 3. The directory's write queue appends all queued writes to the value log as one commit with one fsync, and passes
+//!    the rows to RocksDB.
 //! 4. The `done` callback advances the high watermark and wakes delayed requests.
 //!
 //! Invariants:

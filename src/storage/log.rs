@@ -1,9 +1,9 @@
-//! One partition's log: batches, where it starts and ends, its producers, its leader epochs, its chunks.
+//! One partition's log: its batches, start and end offsets, producers, leader epochs and chunks.
 //!
-//! Invariants: `log_start ≤ log_end`; batches are contiguous from `log_start`'s batch to `log_end`. An append either
-//! refuses before it assigns an offset, or puts its batch, log state, producer row and epoch row into one atomic write.
-//! An abort marker adds the row of the aborted transaction to that write. Nothing here awaits or takes a lock of its
-//! own: the owner's mutex orders appends, and the engine's lane keeps that order.
+//! Invariants: `log_start ≤ log_end`; batches are contiguous from `log_start`'s batch to `log_end`. An append is either
+//! rejected before an offset is assigned, or puts its batch, log state, producer row and epoch row into one atomic
+//! write. An abort marker adds the row of the aborted transaction to that write. Nothing here awaits or takes a lock of
+//! its own: the owner's mutex orders appends, and the engine's write queue preserves that order.
 
 mod adoption;
 pub mod chunking;
@@ -53,7 +53,8 @@ use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
 /// The size at which a chunk of the time index is closed.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// A negative span asks for a chunk for each batch. A log with so many chunks gets one for each minute instead.
+/// A negative time span requests one chunk per batch. Once a log has this many chunks, it gets one chunk per minute
+/// instead.
 const SINGLE_CHUNKS_MAX: usize = 4096;
 
 /// A validated batch that the leader is about to append. Its CRC was verified, and the checksum on disk is derived from
@@ -73,7 +74,7 @@ pub struct Incoming {
 pub struct Appended {
     pub base_offset: Offset,
     pub end_offset: Offset,
-    /// The append time that replaced the records' own, or -1.
+    /// The append time that replaced the records' own timestamps, or -1.
     pub append_time_ms: WallMillis,
     /// True if the batch was in the log already: nothing was written (idempotent producer).
     pub duplicate: bool,
@@ -95,12 +96,12 @@ pub struct PartitionLog {
     open_since: WallMillis,
     /// The first offset that compaction has not seen.
     cleaned_to: Offset,
-    /// Compaction may have left gaps: there is a `Cleaned` row.
+    /// True if compaction may have left gaps, which is the case if there is a `Cleaned` row.
     compacted: bool,
     /// The first chunk is known to hold no batch below the log start.
     is_erased: bool,
     role: LogRole,
-    /// `None` without orders and encryption.
+    /// The progress of rewrite passes; `None` if the topic has no erasure or key rotation jobs and is not encrypted.
     rewritten: Option<Box<RewriteProgress>>,
 }
 
@@ -165,7 +166,7 @@ impl PartitionLog {
         self.state.bytes
     }
 
-    /// Time-index chunks, closed and open: what Kafka's tools see as segments.
+    /// The number of time-index chunks, closed and open. Kafka's tools see them as segments.
     pub fn chunks(&self) -> usize {
         self.closed.len() + 1
     }
@@ -178,12 +179,13 @@ impl PartitionLog {
         &self.producers
     }
 
-    /// What turns this log's batches into what is stored, and back.
+    /// The cipher that converts this log's batches to and from their stored form.
     pub fn cipher(&self) -> LogCipher {
         LogCipher::new(self.home.engine.log_keys(), self.state.id)
     }
 
-    /// The key for the next batches; `None` if they are stored plain. Without its key an encrypted topic takes none.
+    /// The key for new batches; `None` if they are stored unencrypted. Fails if the topic is encrypted and its key is
+    /// unavailable.
     fn wanted_key(&self) -> Result<Option<DataKey>, ErrorCode> {
         self.home.engine.log_keys().wanted(self.state.id.topic).map_err(|_| ErrorCode::KafkaStorageError)
     }
@@ -213,8 +215,8 @@ impl PartitionLog {
         self.home.engine.submit(write.when_done(done))
     }
 
-    /// Appends one batch as leader. `high_watermark` is stored with it; `done` is called when it is on stable storage,
-    /// and not at all for a duplicate or a refusal.
+    /// Appends one batch as leader. `high_watermark` is stored with it. `done` is called when the batch is on stable
+    /// storage, and is not called for a duplicate or a rejected batch.
     pub fn append_leader(
         &mut self,
         incoming: Incoming,
@@ -231,14 +233,14 @@ impl PartitionLog {
             return Ok(Appended { base_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
         // The space check comes after the duplicate check, since a duplicate needs no space. It comes before the
-        // sequence error, so that a batch that follows one refused for lack of space is not reported as out of order.
+        // sequence error, so that a batch that follows one rejected for lack of space is not reported as out of order.
         self.home.check_space(incoming.origin)?;
         let key = self.wanted_key()?;
         sequence?;
         if envelope::is_envelope(&incoming.batch) {
             return Err(ErrorCode::CorruptMessage);
         }
-        // A coordinator ends transactions in its own log with a batch like any other.
+        // A coordinator ends transactions in its own log by appending the marker as an ordinary batch.
         let marker = match incoming.checked.header.is_control() {
             true => EndMarker::read(&incoming.batch).map_err(|error| error.code())?,
             false => None,
@@ -246,8 +248,8 @@ impl PartitionLog {
         self.write(incoming, (marker, key), high_watermark, done)
     }
 
-    /// Appends the marker that ends a producer's transaction, as leader. `high_watermark` is stored with it; `done` is
-    /// called when it is on stable storage, and not at all if the marker is refused, or in the log already.
+    /// Appends the marker that ends a producer's transaction, as leader. `high_watermark` is stored with it. `done` is
+    /// called when the marker is on stable storage, and is not called if it is rejected or already in the log.
     pub fn append_marker(
         &mut self,
         marker: &TransactionMarker,
@@ -304,8 +306,8 @@ impl PartitionLog {
         Ok(Appended { base_offset, end_offset: header.next_offset(), append_time_ms, duplicate: false, epoch })
     }
 
-    /// The one copy of a batch that is committed, cached and sealed. With a `key` only its envelope is sealed, so it
-    /// must not fill a buffer that other batches keep alive until then.
+    /// Returns the single copy of a batch that is committed, cached and sealed. With a `key`, only its envelope is
+    /// sealed, so the batch must not use a shared buffer that other batches keep alive until they are sealed.
     fn unshared(&self, batch: Bytes, key: Option<&DataKey>) -> BytesMut {
         if key.is_some() { batch.into() } else { self.home.tail.unshared(batch) }
     }
@@ -329,7 +331,7 @@ impl PartitionLog {
         self.aborted.add(aborted, self.home.tail.first_offset(self.number));
     }
 
-    /// Puts a whole batch, whose CRC is known to be right, at the end of the log. The tail cache gets it plain.
+    /// Adds a whole batch, whose CRC is known to be valid, at the end of the log. The tail cache gets it unencrypted.
     fn put_batch(
         &mut self,
         header: &BatchHeader,
@@ -422,7 +424,8 @@ impl PartitionLog {
         }
     }
 
-    /// A read of at least one batch from disk, which the tail cache does not grow for. `from` is below `up_to`.
+    /// Prepares a disk read of at least one batch, which does not make the tail cache grow. `from` must be below
+    /// `up_to`.
     pub fn read_aside(&self, from: Offset, up_to: Offset, bytes_max: usize) -> ColdRead {
         let home = self.home.clone();
         let number = self.number;
@@ -455,7 +458,7 @@ impl PartitionLog {
         }
     }
 
-    /// The new log start that retention asks for, if it moves.
+    /// The new log start according to the retention settings; `None` if it does not change.
     pub fn retention_plan(
         &self,
         rules: &retention::RetentionSettings,
@@ -573,7 +576,8 @@ fn deletion(number: LogNumber) -> Write {
     write
 }
 
-/// Expires among a number of producers, from an id on. Returns the id with which to continue, if any is left.
+/// Expires idle producers among a limited number of them; `part` is the first ID and the count. Returns the ID with
+/// which to continue, if any is left.
 pub fn expire_some_producers(
     log: &mut PartitionLog,
     now_ms: WallMillis,

@@ -1,7 +1,7 @@
-//! The keys of a data directory's logs: the node's ring, and the key generation of each topic that is encrypted.
+//! The encryption keys of a data directory's logs: the node's key ring, and the key generation of each encrypted topic.
 //!
-//! Invariant: a batch of a topic that is named here is stored under the key of its generation, or not at all. The key
-//! is looked up for each write, so that nothing is written under one that has been retired.
+//! Invariant: a batch of a topic listed here is either encrypted with the key of the topic's generation, or not stored
+//! at all. The key is looked up for each write, so that nothing is written with a retired key.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ pub struct LogKeys {
     has_generations: AtomicBool,
 }
 
-/// Stores and opens the batches of one partition. It follows later changes of the topic's key.
+/// Encrypts and decrypts the batches of one partition. It follows later changes of the topic's key.
 #[derive(Clone)]
 pub struct LogCipher {
     keys: Arc<LogKeys>,
@@ -36,8 +36,8 @@ impl LogKeys {
         self.ring.get()
     }
 
-    /// From now on the topic's batches are stored under the key of `generation`, and refused while the ring lacks it.
-    /// With `None` they are stored plain.
+    /// Sets the key generation for the topic's new batches. They are rejected while the key ring lacks that key. With
+    /// `None`, they are stored unencrypted.
     pub fn want(&self, topic: TopicId, generation: Option<u32>) {
         match generation {
             Some(generation) => {
@@ -49,7 +49,7 @@ impl LogKeys {
         }
     }
 
-    /// The key generation that the topic's batches are stored under; `None` if they are stored plain.
+    /// The key generation with which the topic's batches are encrypted; `None` if they are stored unencrypted.
     pub fn generation(&self, topic: TopicId) -> Option<u32> {
         self.has_generations.load(Ordering::Acquire).then(|| self.generations.read().get(&topic).copied())?
     }
@@ -70,29 +70,30 @@ impl LogCipher {
         LogCipher { keys: keys.clone(), id }
     }
 
-    /// The id of the key under which batches are stored now; `None` if they are stored plain.
+    /// The ID of the key that encrypts new batches; `None` if they are stored unencrypted.
     pub fn wanted_key_id(&self) -> Result<Option<u64>, KeyError> {
         Ok(self.keys.wanted(self.id.topic)?.map(|key| key.id()))
     }
 
-    /// True if this stored batch holds plain records although the topic is encrypted.
+    /// True if this stored batch holds plaintext records although the topic is encrypted.
     pub fn lacks_encryption(&self, stored: &[u8]) -> bool {
         !envelope::is_envelope(stored)
             && !envelope::stays_plain(stored)
             && self.keys.generation(self.id.topic).is_some()
     }
 
-    /// The generation of the key that encrypted this stored batch; `None` if it is plain, or the ring lacks the key.
+    /// The generation of the key that encrypted this stored batch; `None` if it is not encrypted, or the key ring lacks
+    /// the key.
     pub fn generation_of(&self, stored: &[u8]) -> Option<u32> {
         self.keys.ring()?.generation_of(envelope::key_id(stored)?)
     }
 
-    /// What to store of a whole plain batch. Its CRC is right if the batch's is.
+    /// Returns the stored form of a whole plaintext batch. Its CRC is valid if the batch's CRC is.
     pub fn store(&self, batch: &Bytes) -> Result<Bytes, KeyError> {
         Ok(envelope::store(self.keys.wanted(self.id.topic)?.as_ref(), self.id, batch))
     }
 
-    /// The plain batch of a stored one, whether that is encrypted or not.
+    /// Returns the plaintext of a stored batch, whether or not it is encrypted.
     pub fn open(&self, stored: Bytes) -> Result<Bytes, KeyError> {
         envelope::open(self.keys.ring(), self.id, stored)
     }

@@ -1,4 +1,4 @@
-//! The quorum's store on a real disk: a small engine of its own, with its own synced log.
+//! The metadata quorum's store on a real disk: a separate small engine with its own synced log.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use ottla_encryption::{EncryptedStore, KeyRing};
 pub struct RocksMetaStore(SmallStore);
 
 impl RocksMetaStore {
-    /// Opens or creates the store; refuses a damaged one. Blocking.
+    /// Opens or creates the store; fails if it is damaged. Blocking.
     pub fn open(directory: &Path) -> io::Result<RocksMetaStore> {
         SmallStore::open(directory).map(RocksMetaStore).map_err(failed)
     }

@@ -1,9 +1,9 @@
 //! The idempotent and transactional producers of one partition (KIP-98; Kafka's `ProducerStateManager`). Pure.
 //!
-//! Invariants: `check` changes nothing and `note` refuses nothing, so the log may append between the two. The last
+//! Invariants: `check` changes nothing and `note` rejects nothing, so the log may append between the two. The last
 //! [`BATCHES_KEPT`] batches of each producer are cached. `ongoing` holds exactly the producers with an open
-//! transaction, by its first offset. Noting every batch of the log in order rebuilds the whole state. So does loading
-//! the producers' rows, so the last stable offset is right after a restart.
+//! transaction, keyed by its first offset. Recording every batch of the log in order rebuilds the whole state. So does
+//! loading the producers' rows, so the last stable offset is correct after a restart.
 
 mod adoption;
 mod expiry;
@@ -29,10 +29,10 @@ pub const BATCHES_KEPT: usize = 5;
 /// The memory that one producer takes in one partition, with its map entry and its cached batches.
 pub const PRODUCER_BYTES: usize = 300;
 
-/// The verdict on the sequence of a produced batch.
+/// The result of checking a produced batch's sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sequence {
-    /// Next in line, or of no idempotent producer: append it.
+    /// The batch has the next sequence number, or is not from an idempotent producer, and should be appended.
     New,
     /// A duplicate: the producer gets the original offsets again, and nothing is written.
     Duplicate {
@@ -65,7 +65,7 @@ pub struct Producer {
     pub txn_first_offset: Option<Offset>,
     /// The last transaction that wrote here and has ended.
     ended: Option<EndedTransaction>,
-    /// Oldest first; all of this epoch.
+    /// The cached batches, oldest first. All belong to the current epoch.
     batches: VecDeque<PastBatch>,
 }
 
@@ -134,7 +134,7 @@ impl Producer {
         Ok(Sequence::New)
     }
 
-    /// Sequences start anew in every epoch.
+    /// Switches to `epoch`. Sequence numbers restart in every epoch.
     fn enter(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
@@ -164,7 +164,7 @@ impl Producers {
         self.producers.iter().map(|(&id, producer)| (id, &**producer))
     }
 
-    /// How many are known.
+    /// The number of known producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
@@ -326,13 +326,13 @@ impl Producers {
         open.into_iter().chain(ended).min().copied()
     }
 
-    /// The high watermark has reached `high_watermark`: transactions ended below it are stable.
+    /// Marks the transactions that ended below the new `high_watermark` as stable.
     pub fn release_completed(&mut self, high_watermark: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// Forgets what the chosen producers wrote below `offset`, and those of whom nothing else is known. Returns the ids
-    /// that have changed.
+    /// Forgets the batches that the chosen producers wrote below `offset`, and removes those producers that have no
+    /// other state. Returns the IDs of the producers that changed.
     pub fn forget_before(&mut self, offset: Offset, is_chosen: impl Fn(ProducerId) -> bool) -> Vec<ProducerId> {
         let mut changed = Vec::new();
         self.producers.retain(|&id, producer| {
@@ -344,7 +344,7 @@ impl Producers {
             let has_ended_later = producer.ended.is_some_and(|ended| ended.first_offset >= offset);
             let keep = !producer.batches.is_empty() || producer.txn_first_offset.is_some() || has_ended_later;
             if keep && !has_ended_later {
-                // The last marker is one of another cluster's coordinator.
+                // The last marker came from another cluster's coordinator.
                 producer.coordinator_epoch = -1;
             }
             changed.extend((!keep || producer.batches.len() < known).then_some(id));
@@ -408,9 +408,9 @@ impl Producers {
 }
 
 const ROW_VERSION: u8 = 1;
-/// Before `last_timestamp`.
+/// The row version from before `last_timestamp` was added.
 const ROW_VERSION_OLDEST: u8 = 0;
-/// With the last ended transaction.
+/// The row version that includes the last ended transaction.
 const ROW_VERSION_ENDED: u8 = 2;
 const ROW_HEAD_BYTES: usize = 40;
 const ROW_BATCH_BYTES: usize = 24;

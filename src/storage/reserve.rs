@@ -4,9 +4,9 @@
 //! the reserve, while everything that frees space continues. Coordinators may use half of the reserve.
 //!
 //! Compaction and erasure write new batches before the old ones are freed. They claim their bytes first, and wait for
-//! the upkeep when space is short.
+//! storage maintenance when space is low.
 //!
-//! Invariants: an append is refused before it gets an offset; bytes written since the last free-space check count as
+//! Invariants: an append is rejected before it gets an offset; bytes written since the last free-space check count as
 //! used. Rejection ends a little above the level where it began (hysteresis), so that it does not flap.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,19 +25,19 @@ pub struct Space {
 
 /// The upper limit of the default reserve (`ottla.disk.reserve.bytes=-1`).
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
-/// The default reserve is at most one part in this many of the volume.
+/// The default reserve is at most `1 / VOLUME_PARTS` of the volume.
 const VOLUME_PARTS: u64 = 20;
-/// Rejection ends when one part in this many of the reserve is free on top of it.
+/// Rejection ends when the free space exceeds the reserve by `1 / MARGIN_PARTS` of the reserve.
 const MARGIN_PARTS: u64 = 16;
-/// The next free-space check is due when one part in this many of the reserve has been written.
+/// The next free-space check is due when `1 / UNSEEN_PARTS` of the reserve has been written.
 const UNSEEN_PARTS: u64 = 16;
-/// The minimum of written bytes that makes a check due.
+/// The minimum number of written bytes that triggers a check.
 const UNSEEN_BYTES_MIN: u64 = 1 << 20;
 
 /// The change that a free-space check found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReserveChange {
-    /// The free space has come down to the reserve: records are refused from now on.
+    /// Free space has dropped to the reserve: records are rejected from now on.
     Reached,
     /// There is enough free space again.
     Left,
@@ -51,14 +51,14 @@ pub struct Reserve {
     free: AtomicU64,
     /// The size of the file system at the last check; 0 before the first one.
     total: AtomicU64,
-    /// Bytes written since then.
+    /// Bytes written since the last check.
     since: AtomicU64,
     low: AtomicBool,
     /// See [`Reserve::pretend_reached`].
     is_pretended: AtomicBool,
     /// The free space that the last rejected claim needed; 0 if there was none since the last credit.
     wanted: AtomicU64,
-    /// What may be claimed although space is short.
+    /// The bytes that may be claimed even though space is low.
     credit: AtomicU64,
     check_due: Notify,
 }
@@ -74,7 +74,8 @@ impl Reserve {
         Reserve { setting, bytes, free, total: AtomicU64::new(0), since, low, is_pretended, wanted, credit, check_due }
     }
 
-    /// Refuses records as on a full disk, whatever space is free, or stops that. A fault of `ottla dev`.
+    /// Starts or stops rejecting records as if the disk were full, regardless of free space. Used for fault injection
+    /// in `ottla dev`.
     pub fn pretend_reached(&self, is_reached: bool) {
         self.is_pretended.store(is_reached, Ordering::Relaxed);
     }
@@ -105,8 +106,8 @@ impl Reserve {
         }
     }
 
-    /// Waits until so much was written that the last check is stale. Another program may have taken the space since,
-    /// and fast producers would then use up the reserve within a second.
+    /// Waits until enough has been written that the last check is stale. Another program may have taken the space
+    /// since, and fast producers would then use up the reserve within a second.
     pub async fn check_due(&self) {
         self.check_due.notified().await;
     }
@@ -120,8 +121,8 @@ impl Reserve {
         }
     }
 
-    /// Counts `bytes` of a background writer, if they leave the reserve and room to rewrite two files of `file_bytes`.
-    /// With less, it needs credit, and leaves half of the reserve.
+    /// Claims `bytes` for a background writer, if that leaves the reserve plus enough free space to rewrite two files
+    /// of `file_bytes`. With less free space, the claim needs credit, and must leave half of the reserve.
     pub(crate) fn claim(&self, bytes: u64, file_bytes: u64) -> bool {
         let left = self.left().saturating_sub(bytes);
         let reserve = self.bytes();
@@ -147,7 +148,7 @@ impl Reserve {
         self.wanted.store(0, Ordering::Relaxed);
     }
 
-    /// Whether records are refused, as of the last check.
+    /// Whether records are rejected, as of the last check.
     pub fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed) || self.is_pretended.load(Ordering::Relaxed)
     }

@@ -57,8 +57,8 @@ pub fn plan(
     new_start
 }
 
-/// Where [`plan`] would have a log of so many `bytes` start, and whether its age and its size would each delete
-/// something. It looks only at the chunks that go, and at the next one.
+/// Predicts the log start that [`plan`] would choose for a log of `bytes` bytes, and whether time-based and size-based
+/// retention would each delete something. It examines only the chunks that would be deleted, and the next one.
 pub fn forecast(
     chunks: impl Iterator<Item = Chunk>,
     bytes: u64,

@@ -1,6 +1,7 @@
-//! A log's row of the jobs that it has carried out, and of how far it is encrypted (decision 31). Pure.
+//! The row that records which erasure and key rotation jobs a log has completed, and how much of it is encrypted
+//! (decision 31). Pure.
 //!
-//! Invariant: a log of a topic without jobs and without encryption has no such row.
+//! Invariant: a log has no such row if its topic has no jobs and is not encrypted.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -9,16 +10,16 @@ use ottla_records::RemovedRecords;
 
 const VERSION: u8 = 0;
 
-/// What the batches of a log should be like.
+/// The target state of a log's batches.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RewriteGoal {
-    /// None holds a record that a job up to this one erases, or has a key that one retires.
+    /// A job ID. No batch holds a record that is erased, or uses a key that is retired, by this job or an earlier one.
     pub order: u32,
-    /// All are encrypted.
+    /// All batches are encrypted.
     pub is_encrypted: bool,
 }
 
-/// A pass that is under way. It has the batches in `next..up_to` left.
+/// A pass in progress. The batches in `next..up_to` remain to be processed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RewritePass {
     pub goal: RewriteGoal,
@@ -26,19 +27,19 @@ pub struct RewritePass {
     pub up_to: Offset,
 }
 
-/// What the passes over a log have reached.
+/// The progress of the rewrite passes over a log.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct RewriteProgress {
     pub reached: RewriteGoal,
-    /// The plain batches that the log once had have left the files, too.
+    /// True if the log's former plaintext batches have also been removed from the files.
     pub is_wholly_encrypted: bool,
     pub pass: Option<RewritePass>,
-    /// For the reports of jobs that are not complete.
+    /// The counts of removed records, for the reports of unfinished jobs.
     pub removed: RemovedRecords,
 }
 
 impl RewriteProgress {
-    /// That of a log without the row.
+    /// The progress of a log that has no such row.
     pub const NOTHING: RewriteProgress = RewriteProgress {
         reached: RewriteGoal { order: 0, is_encrypted: false },
         is_wholly_encrypted: false,
@@ -51,7 +52,7 @@ impl RewriteProgress {
         self.reached.order >= goal.order && (self.reached.is_encrypted || !goal.is_encrypted)
     }
 
-    /// Takes note that the log may hold plain batches. True if that is new.
+    /// Records that the log may hold plaintext batches. Returns true if that is a change.
     pub(crate) fn forget_encryption(&mut self) -> bool {
         self.is_wholly_encrypted = false;
         let of_pass = self.pass.as_mut().is_some_and(|pass| std::mem::take(&mut pass.goal.is_encrypted));

@@ -23,7 +23,7 @@ pub struct LogState {
     pub log_start: Offset,
     /// Offset that the next record gets.
     pub log_end: Offset,
-    /// As known when the row was written; a lower bound.
+    /// The high watermark when the row was written, which is a lower bound of the current one.
     pub high_watermark: Offset,
     /// Bytes of the batches in `log_start..log_end`, whole chunks counted until they are deleted.
     pub bytes: u64,

@@ -1,7 +1,7 @@
-//! A read-only inspection of a folder that is to become a data directory.
+//! A read-only inspection of a directory that is to become a data directory.
 //!
-//! Invariant: a folder with the data of another program is recognised before a file is created in it: one file of ours
-//! would keep Apache Kafka from starting on it again.
+//! Invariant: a directory with another program's data is recognised before any file is created in it, because a single
+//! Ottla file would keep Apache Kafka from starting on it again.
 
 use std::fs;
 use std::io;
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 /// A file that `ottla import` writes first, and deletes last.
 pub const UNFINISHED_IMPORT: &str = "unfinished-import";
-/// The same for `ottla restore`.
+/// A file that `ottla restore` writes first, and deletes last.
 pub const UNFINISHED_RESTORE: &str = "unfinished-restore";
 
-/// What a folder holds.
+/// What a directory contains.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Survey {
-    /// The folder exists.
+    /// The directory exists.
     pub exists: bool,
     /// It belongs to a node.
     pub has_identity: bool,
@@ -23,11 +23,12 @@ pub struct Survey {
     pub has_metadata: bool,
     /// Records were stored in it.
     pub has_records: bool,
-    /// A file that only Apache Kafka writes, if the folder has one and no data of Ottla.
+    /// A file that only Apache Kafka writes, if the directory has one and has no Ottla data.
     pub of_kafka: Option<PathBuf>,
 }
 
-/// Files that a running Kafka keeps in each of its data directories. One that was only formatted has none of them.
+/// Files that a running Kafka broker keeps in each of its data directories. A directory that was only formatted has
+/// none of them.
 const KAFKA_FILES: [&str; 4] = [
     "recovery-point-offset-checkpoint",
     "log-start-offset-checkpoint",
@@ -36,7 +37,7 @@ const KAFKA_FILES: [&str; 4] = [
 ];
 
 impl Survey {
-    /// Inspects the folder `path`, which need not exist.
+    /// Inspects the directory `path`, which need not exist.
     pub fn of(path: &Path) -> io::Result<Survey> {
         match fs::metadata(path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Survey::default()),
@@ -78,12 +79,12 @@ fn kafka_file(folder: &Path) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// `topic-0`.
+/// True for a partition directory name, such as `topic-0`.
 fn is_partition(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(_, index)| !index.is_empty() && index.bytes().all(|c| c.is_ascii_digit()))
 }
 
-/// `00000000000000000000.log`.
+/// True for a segment file name, such as `00000000000000000000.log`.
 fn is_segment(file: &Path) -> bool {
     let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     name.strip_suffix(".log").is_some_and(|base| base.len() == 20 && base.bytes().all(|c| c.is_ascii_digit()))

@@ -57,7 +57,7 @@ pub struct TailCache {
 
 /// The result of a cache lookup.
 pub enum Tail {
-    /// Batches that begin with the one that holds the offset asked for.
+    /// Batches that begin with the one that holds the requested offset.
     Hit(Vec<Bytes>),
     /// The offset is older than the cached batches.
     Miss,
@@ -73,7 +73,8 @@ impl TailCache {
         TailCache { state: Mutex::new(state), bytes_max }
     }
 
-    /// The batch in memory that may be modified and cached: a copy, if it shares its buffer with a request.
+    /// Returns the batch in a buffer that may be modified and cached. It is copied if it shares its buffer with a
+    /// request.
     pub fn unshared(&self, batch: Bytes) -> BytesMut {
         if !SHARED_BYTES.contains(&batch.len()) {
             return batch.into();
@@ -170,7 +171,7 @@ impl TailCache {
         self.state.lock().logs.get(&log)?.front().map(|oldest| oldest.base)
     }
 
-    /// Drops everything of `log`: it was deleted or truncated.
+    /// Evicts all batches of `log`, after it was deleted or truncated.
     pub fn forget(&self, log: LogNumber) {
         let mut state = self.state.lock();
         if let Some(batches) = state.logs.remove(&log) {
@@ -196,8 +197,8 @@ impl TailCache {
     }
 }
 
-/// The index of the first batch that ends after `offset`. Each step of a binary search misses the CPU's cache, so the
-/// place that it has among batches of equal length is tried first.
+/// The index of the first batch that ends after `offset`. Each step of a binary search misses the CPU cache, so the
+/// index is first guessed by assuming that all batches have equal length.
 fn index_of(batches: &VecDeque<Cached>, offset: Offset) -> usize {
     let guess = batches.front().zip(batches.back()).and_then(|(first, last)| {
         let scaled = offset.checked_sub(first.base)?.checked_mul(batches.len() as Offset)?;

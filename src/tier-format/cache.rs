@@ -1,9 +1,10 @@
-//! The heads and blocks that consumers are reading, and those that they will read next.
+//! The read cache of tiered storage. It holds the *parts* (run heads and blocks) that consumers are reading or will
+//! read next.
 //!
-//! Invariants: a read never waits: what is missing is fetched by a task, which outlives the read and then wakes the
-//! partition. Readers of one block share one request. What is held and on its way stays within the limit. A block that
-//! a reader is still working on is not dropped for another's, so many readers take turns instead of starving each
-//! other. A read never passes over a part that is missing.
+//! Invariants: a read never waits. A missing part is fetched by a task that outlives the read and then wakes the
+//! partition. Readers of the same block share one request. Cached and in-flight bytes together stay within the limit. A
+//! block that a reader is still using is not evicted for another reader's block, so many readers take turns instead of
+//! starving each other. A read never skips a missing part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,23 +24,24 @@ use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_image::tier::{PackId, RemoteLog, Run};
 use ottla_records::BatchHeader;
 
-/// A reader that goes on is ahead by 1, 2, 4, 8 and then 16 parts.
+/// Read-ahead for a sequential reader grows through 1, 2, 4, 8 and then 16 parts.
 const STREAK_MAX: u8 = 4;
 const REQUESTS_AT_ONCE: usize = 64;
-/// What a part counts at least, which bounds their number.
+/// The minimum size charged for a part, which bounds the number of parts.
 const PART_BYTES_MIN: usize = 64 << 10;
-/// A part that could not be fetched is asked for again after this.
+/// The delay before a failed fetch of a part is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// A part that no reader has touched for so long makes room for another, unless its reader comes within the second
-/// time after that room was first needed: a slow consumer asks for all of its partitions in one fetch.
+/// A part that has not been used for `UNWANTED_AFTER` may be evicted for another part, unless its reader returns within
+/// `CONTESTED_FOR` after the space was first needed. A slow consumer requests all of its partitions in one fetch.
 const UNWANTED_AFTER: Duration = Duration::from_secs(5);
 const CONTESTED_FOR: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 
-/// Tells a partition that a request for it has ended.
+/// Notifies a partition that a request made for it has finished.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;
 
-/// What to read: whole batches from the one that holds `from`, which is in `log`, to below `up_to`.
+/// A read request: whole batches, from the one that contains `from` up to but excluding `up_to`. `from` must be in
+/// `log`.
 pub struct TierReading<'a> {
     pub id: TopicIdPartition,
     pub log: &'a RemoteLog,
@@ -56,7 +58,7 @@ pub struct TierBatches {
     pub batches: Vec<Bytes>,
     /// The aborted transactions among them.
     pub aborted: Vec<AbortedRange>,
-    /// The orders up to this one have been applied to all of them.
+    /// All jobs up to and including this one have been applied to every batch.
     pub order: u32,
 }
 
@@ -65,13 +67,13 @@ pub struct TierBatches {
 pub enum TierRead {
     /// As many batches as fit, which may be none.
     Ready(TierBatches),
-    /// The first batch is on its way, or the bucket is away.
+    /// The first batch is still being fetched, or the bucket is unavailable.
     Pending,
     /// The first batch is damaged or missing in the bucket.
     Unreadable,
 }
 
-/// A run by its pack and position, and its head or one of its blocks.
+/// Identifies a part: the pack and position of its run, and a block index, or `None` for the head.
 type PartId = (PackId, u32, Option<usize>);
 
 /// The head of a run, and the index and the batches of one of its blocks.
@@ -89,9 +91,9 @@ struct CachedPart {
     state: PartState,
     bytes: usize,
     used: Instant,
-    /// A reader has come to its end.
+    /// True once a reader has read the part to its end.
     is_spent: bool,
-    /// How many parts its reader has read in a row before it.
+    /// How many consecutive parts its reader had read before this one.
     streak: u8,
 }
 
@@ -101,7 +103,7 @@ struct CachedParts {
     bytes: usize,
     /// Of the parts that are not spent.
     wanted_bytes: usize,
-    /// Since when, and until when, readers have needed room without a pause.
+    /// The start and end of the period in which readers have continuously needed free space.
     contested: Option<(Instant, Instant)>,
 }
 
@@ -114,7 +116,7 @@ pub(crate) struct RunCache {
     parts: Mutex<CachedParts>,
 }
 
-/// One read, under the lock.
+/// The state of one read while it holds the cache lock.
 struct CacheVisit<'a> {
     cache: &'a Arc<RunCache>,
     parts: &'a mut CachedParts,
@@ -161,13 +163,13 @@ impl RunCache {
             if !is_full {
                 next = head.blocks[index].to;
                 visit.parts.spend((run.pack, run.position, Some(index)));
-                // The marker may have been lost with the tail of the log. A consumer would then take the producer's
-                // later records in the same response for aborted, too.
+                // The abort marker may have been lost with the tail of the log. A consumer would then also treat the
+                // producer's later records in the same response as aborted.
                 is_full = next == run.to && bytes > 0 && head.aborted.iter().any(|it| it.last_offset >= run.to);
             }
         }
         visit.read_ahead(next, streak);
-        // Two leaders may have known different first offsets of one transaction.
+        // Two leaders may have recorded different first offsets for the same transaction.
         found.aborted.sort_unstable_by_key(|it| (it.last_offset, it.first_offset));
         found.aborted.dedup_by_key(|it| it.last_offset);
         TierRead::Ready(found)
@@ -180,7 +182,7 @@ impl RunCache {
         idle.collect::<Vec<_>>().into_iter().for_each(|id| parts.remove(id));
     }
 
-    /// Fetches a part. A run of about one block comes whole, with its head.
+    /// Fetches a part. A run of at most about one block is fetched whole, together with its head.
     async fn load(&self, id: TopicIdPartition, run: Run, block: Option<(Arc<RunHead>, usize)>) {
         let _turn = self.requests.acquire().await;
         let part = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
@@ -212,7 +214,7 @@ impl RunCache {
 }
 
 impl CacheVisit<'_> {
-    /// The block of a run with `offset`; else what the reader is told.
+    /// Returns the block of `run` that contains `offset`, or else the outcome to report to the reader.
     fn block_at(&mut self, run: &Run, offset: Offset, streak: &mut u8) -> Result<CachedBlock, TierRead> {
         let PartState::Head(head) = self.touch(run, None, streak)? else { return Err(TierRead::Pending) };
         self.parts.spend((run.pack, run.position, None));
@@ -223,7 +225,7 @@ impl CacheVisit<'_> {
         Ok((head, index, batches))
     }
 
-    /// The state of a part that the reader needs now. It is asked for if it is not there.
+    /// Returns the state of a part that the reader needs now, and requests the part if it is not cached.
     fn touch(
         &mut self,
         run: &Run,
@@ -233,7 +235,8 @@ impl CacheVisit<'_> {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
         match self.parts.by_id.get_mut(&id) {
             Some(CachedPart { state: PartState::Failed { is_unreadable }, used, .. }) => {
-                // An error ends a fetch at once, so it is told once for each attempt, and only to a reader of batches.
+                // An error ends a fetch immediately, so it is reported only once per attempt, and only to a reader that
+                // wants batches.
                 if *is_unreadable {
                     *is_unreadable = self.reading.bytes_max == 0;
                     return Err(TierRead::Unreadable);
@@ -254,7 +257,7 @@ impl CacheVisit<'_> {
         Err(TierRead::Pending)
     }
 
-    /// Asks for the parts behind that of `offset`, as many as a reader with this streak will soon need.
+    /// Requests the parts after the one that contains `offset`, as many as a reader with this streak will soon need.
     fn read_ahead(&mut self, offset: Offset, streak: u8) {
         let log = self.reading.log;
         let next_streak = (streak + 1).min(STREAK_MAX);
@@ -279,7 +282,8 @@ impl CacheVisit<'_> {
         }
     }
 
-    /// Starts to fetch a part, unless it is there or there is no room. Reading ahead gets half of the room.
+    /// Starts fetching a part, unless it is already cached or there is no free space. Read-ahead may use half of the
+    /// cache.
     fn request(&mut self, run: &Run, block: Option<(Arc<RunHead>, usize)>, streak: u8, is_needed: bool) {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
         let bytes = length_of(run, block.as_ref()).max(PART_BYTES_MIN);
@@ -328,8 +332,9 @@ impl CachedParts {
         }
     }
 
-    /// Drops spent and unwanted parts, those used longest ago first, until at most `bytes` are held; false if that is
-    /// not enough. A block is found by its head, which therefore stays with it, and with the `next` one.
+    /// Evicts spent and unwanted parts, least recently used first, until at most `bytes` are held. Returns false if
+    /// that is not enough. Blocks are located through their head, so a head is kept while its blocks, or the `next`
+    /// part, need it.
     fn shrink_to(&mut self, bytes: usize, next: PartId, now: Instant) -> bool {
         if self.bytes > bytes {
             let since = self.contested.filter(|(_, last)| now < *last + UNWANTED_AFTER / 2).map_or(now, |it| it.0);
@@ -355,7 +360,7 @@ fn is_small(run: &Run) -> bool {
     run.length as usize <= BLOCK_BYTES
 }
 
-/// The bytes of the request for a block, or for a head.
+/// The size of the request for a block or a head.
 fn length_of(run: &Run, block: Option<&(Arc<RunHead>, usize)>) -> usize {
     match block {
         Some((head, index)) => head.blocks[*index].length as usize,

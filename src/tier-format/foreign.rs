@@ -1,7 +1,9 @@
-//! The packs that a history of the cluster has found in its bucket and does not know: `foreign/<generation>`.
+//! Lists of *foreign* packs, stored as `foreign/<generation>`: packs that one history of the cluster found in its
+//! bucket but does not know.
 //!
-//! They are what another history has uploaded, such as the records after the point to which a cluster was restored.
-//! Their offsets have been given to other records since, so an adoption must not take them for later uploads.
+//! They were uploaded by another history of the cluster; for example, they may hold the records written after the point
+//! to which the cluster was restored. Their offsets have since been assigned to other records, so an adoption must not
+//! mistake them for later uploads.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +15,15 @@ use ottla_image::tier::PackId;
 const FOLDER: &str = "foreign";
 
 impl Packs {
-    /// Replaces the list of the history that began with `generation`.
+    /// Replaces the list of foreign packs for the history that began with `generation`.
     pub async fn put_foreign(&self, generation: i64, packs: impl Iterator<Item = PackId>) -> Result<(), TierError> {
         let name = name_of(generation);
         let text = packs.map(|id| format!("{:032x}\n", { id.0 })).collect::<String>();
         self.bucket().put(&name, vec![text.into()]).await.map_err(|error| TierError::of(&name, error))
     }
 
-    /// The list of the history that began with `generation`, or else of the last one before it that has a list.
+    /// The foreign packs of the history that began with `generation`, or else of the latest earlier history that has a
+    /// list.
     pub async fn foreign(&self, generation: i64) -> Result<BTreeSet<PackId>, TierError> {
         let listed = self.bucket().list(FOLDER).await.map_err(|error| TierError::of(FOLDER, error))?;
         let generations = listed.iter().filter_map(|object| object.name.parse::<i64>().ok());

@@ -1,7 +1,8 @@
-//! The bytes of an index: a head, the list of its packs, and blocks of runs that are sorted by log and offset. Pure.
+//! The binary format of an index: a head, the list of its packs, and blocks of runs sorted by log and offset. Pure.
 //!
-//! Invariants: the image has the checksum of the head, and the head those of all other parts. An index has an entry for
-//! every log that had a span when it was written, also without runs, so that indexes can be searched by bisection.
+//! Invariants: the image holds the checksum of the head, and the head holds the checksums of all other parts. An index
+//! has an entry for every log that had a span when the index was written, even if it has no runs for that log, so that
+//! indexes can be binary searched.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,18 +20,19 @@ use ottla_image::tier::{PackId, RUN_BYTES, Run};
 
 /// The controller accepts no index before that level is finalized.
 const VERSION: u8 = formats::TIER_INDEX_1.marker_at(LEVEL_TIER_INDEXES).expect("its own level");
-/// A block ends with the piece that brings it to so many runs and pieces. No piece has more runs.
+/// A block ends with the piece that brings its count of runs and pieces to this number. No piece has more runs than
+/// this.
 const BLOCK_ITEMS: usize = 512;
 const PIECE_BYTES_MIN: usize = 40;
 
-/// All that one index lists.
+/// The complete contents of one index.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct IndexContents {
     pub logs: BTreeMap<TopicIdPartition, IndexedLog>,
     pub packs: BTreeMap<PackId, IndexedPack>,
 }
 
-/// What an index has of one log.
+/// The entry for one log in an index.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct IndexedLog {
     /// The end and the largest timestamp of the log's runs in this index and in all earlier ones.
@@ -48,7 +50,7 @@ pub struct IndexedPack {
     pub garbage_since_ms: Option<WallMillis>,
 }
 
-/// The place of a piece in the order of an index: its log, its end, and the largest timestamp up to there.
+/// The sort key of a piece in an index: its log, its end offset, and the largest timestamp up to that offset.
 pub(crate) type PieceKey = (TopicIdPartition, Offset, WallMillis);
 
 /// Consecutive runs of one log.
@@ -59,12 +61,12 @@ pub(crate) type IndexPart = (Range<u32>, u32);
 
 pub(crate) struct IndexHead {
     pub packs: IndexPart,
-    /// Each with the key of its last piece.
+    /// The blocks, each with the key of its last piece.
     pub blocks: Vec<(PieceKey, IndexPart)>,
 }
 
 impl IndexContents {
-    /// The index as the only run of the pack `pack`.
+    /// Encodes the index as the only run of the pack `pack`.
     pub fn encode(&self, pack: PackId) -> WrittenRun {
         let mut listed = FieldWriter::new();
         listed.list(self.packs.iter(), |out, (id, pack)| {
@@ -192,7 +194,7 @@ fn checked<'a>(place: &Run, checksum: u32, stored: &'a [u8]) -> Result<FieldRead
     }
 }
 
-/// The last piece has the end and the timestamp of the entry.
+/// Splits a log's entry into pieces. The last piece carries the end offset and the timestamp of the entry.
 fn pieces_of(id: TopicIdPartition, log: &IndexedLog) -> Vec<(PieceKey, &[Run])> {
     let (whole, last) = log.runs.split_at(log.runs.len().saturating_sub(1) / BLOCK_ITEMS * BLOCK_ITEMS);
     let mut pieces = Vec::new();

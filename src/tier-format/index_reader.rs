@@ -1,7 +1,8 @@
-//! Finds the runs of a span in the indexes, and caches the heads and blocks that this reads.
+//! Looks up the runs of a span in the indexes, and caches the index heads and blocks that it reads.
 //!
-//! Invariants: a search bisects the indexes, and reads one head and one block of each that it probes. An offset that a
-//! span covers and no index lists is an error. Objects never change, so the cache is never stale.
+//! Invariants: a lookup is a binary search over the indexes, and reads one head and one block of each index that it
+//! probes. It is an error if a span covers an offset that no index lists. Objects never change, so the cache is never
+//! stale.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,11 +23,11 @@ use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_image::tier::{PackId, Run, TierIndexes};
 
 const CACHE_BYTES: usize = 16 << 20;
-/// The most parts that are on their way for fetches, and the most partitions that wait for one.
+/// The maximum number of parts being loaded for fetch requests, and of partitions waiting for one part.
 const LOADING_MAX: usize = 64;
 const WAITING_MAX: usize = 1024;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// A search gives up after so many reads, which only a cache that is far too small can cause.
+/// A search fails after this many reads, which can only happen if the cache is far too small.
 const READS_MAX: usize = 256;
 
 /// What to find: the first runs of a log that end after `offset` and may have a timestamp of at least `since_ms`.
@@ -61,12 +62,12 @@ type WantedPart = (Run, Option<IndexPart>);
 
 #[derive(Default)]
 struct IndexCache {
-    /// Each with its size and the clock at its last use.
+    /// The cached parts, each with its size and the value of `clock` at its last use.
     parts: BTreeMap<IndexPartId, (CachedIndexPart, usize, u64)>,
     bytes: usize,
     clock: u64,
     loading: BTreeMap<IndexPartId, BTreeMap<TopicIdPartition, Wake>>,
-    /// When the last attempt failed, and whether a reader has yet to be told that the part is unreadable.
+    /// When the last attempt failed, and whether the unreadable part still has to be reported to a reader.
     failed: BTreeMap<IndexPartId, (Instant, bool)>,
 }
 
@@ -85,13 +86,13 @@ impl IndexReader {
         IndexReader { env: env.clone(), packs, cache: Mutex::default() }
     }
 
-    /// All that the index at `place` lists.
+    /// Reads the complete contents of the index at `place`.
     pub async fn contents(&self, place: Run) -> Result<IndexContents, TierError> {
         let stored = self.read(&place, &(0..place.length)).await?;
         self.env.blocking(move || IndexContents::decode(&place, &stored)).await
     }
 
-    /// Only its packs.
+    /// Reads only the pack list of the index at `place`.
     pub async fn packs_of(&self, place: Run) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
         let read = || async move {
             let head = IndexHead::decode(&place, &self.read(&place, &(0..place.head_length)).await?)?;
@@ -101,7 +102,7 @@ impl IndexReader {
         read_unless_damaged(read).await
     }
 
-    /// `None` if no run of the span matches.
+    /// Finds the runs that match `query`. Returns `None` if no run of the span matches.
     pub async fn locate(&self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, TierError> {
         for _ in 0..READS_MAX {
             let outcome = self.cache.lock().search(indexes, query);
@@ -113,8 +114,9 @@ impl IndexReader {
         Err(TierError::Unavailable("too many concurrent reads of the tiered storage index".into()))
     }
 
-    /// The runs from the one with the offset of `query` on, if that needs no request. Otherwise `wake` is called when
-    /// it is worth asking again. A failure is reported once for each attempt, and only if the caller `takes_errors`.
+    /// Returns the runs starting with the one that contains the offset of `query`, if that needs no request to the
+    /// bucket. Otherwise, `wake` is called when the caller should try again. A failure is reported once per attempt,
+    /// and only if `takes_errors` is set.
     pub fn locate_now(
         self: &Arc<Self>,
         (indexes, meters): (&TierIndexes, &Arc<TierMeters>),
@@ -179,7 +181,7 @@ impl IndexReader {
 }
 
 impl IndexCache {
-    /// The first piece that matches, or the part that is needed to go on.
+    /// Returns the first matching piece, or the part that must be loaded to continue the search.
     fn search(&mut self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, WantedPart> {
         let Some(span) = indexes.span(query.id) else { return Ok(None) };
         let newest = indexes.summaries().next_back().map_or(0, |(number, _)| number);
@@ -237,7 +239,7 @@ fn id_of((place, block): &WantedPart) -> IndexPartId {
     (place.pack, block.as_ref().map_or(0, |(range, _)| range.start))
 }
 
-/// Cuts `found` to the span, and fails if an offset of the span is not among the runs.
+/// Trims `found` to the span, and fails if an offset of the span is not among the runs.
 fn checked(
     indexes: &TierIndexes,
     query: RunQuery,

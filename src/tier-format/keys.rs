@@ -1,7 +1,7 @@
-//! The keys of the tier: `keys/<id>`, each wrapped by the root key, which all nodes have.
+//! The encryption keys of tiered storage, stored as `keys/<id>`. Each is wrapped by the root key, which all nodes have.
 //!
-//! Invariants: a key is in the bucket before it encrypts anything. Its object is written again only to wrap it with a
-//! new root key, or because it was lost. Unwrapped keys stay in memory until the manifest no longer has them.
+//! Invariants: a key is in the bucket before it encrypts anything. Its object is rewritten only to wrap it with a new
+//! root key, or because the object was lost. Unwrapped keys stay in memory until the manifest no longer lists them.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl TierKeys {
         Ok(self.known.lock().entry(id).or_insert(key).clone())
     }
 
-    /// A new key, which is in the bucket.
+    /// Creates a new key and stores it in the bucket.
     pub async fn create(&self) -> Result<DataKey, TierError> {
         let key = DataKey::generate();
         self.put(&key).await?;
@@ -49,7 +49,7 @@ impl TierKeys {
         Ok(key)
     }
 
-    /// Wraps a key with the current root key, unless it is so wrapped.
+    /// Rewraps a key with the current root key, unless that root key already wraps it.
     pub async fn rewrap(&self, id: u64) -> Result<(), TierError> {
         let name = name_of(id);
         let wrapped = self.bucket.get(&name).await.map_err(|error| TierError::of(&name, error))?;
@@ -59,8 +59,8 @@ impl TierKeys {
         }
     }
 
-    /// Opens the object of a key, whether or not the key is in memory. Returns the id of the root key that wraps it,
-    /// even if it does not open.
+    /// Reads and unwraps a key's object, whether or not the key is in memory. Returns the id of the root key that wraps
+    /// it, even if unwrapping fails.
     pub async fn open_stored(&self, id: u64) -> Result<(Option<u64>, Result<(), TierError>), TierError> {
         let name = name_of(id);
         let wrapped = self.bucket.get(&name).await.map_err(|error| TierError::of(&name, error))?;
@@ -90,19 +90,20 @@ impl TierKeys {
         self.known.lock().retain(|id, _| manifest.key(*id).is_some());
     }
 
-    /// Reads the source of the root key again.
+    /// Reloads the root keys from their source.
     pub async fn reload_root(&self) -> Result<(), TierError> {
         let root = self.needed_root()?.clone();
         self.env.blocking(move || root.reload()).await.map_err(|error| TierError::Unreadable(error.to_string()))
     }
 
-    /// Opens the key of the object `name`. Another node may have wrapped it with a root key that is new in the source.
+    /// Unwraps the key of the object `name`. Another node may have wrapped it with a root key that was just added to
+    /// the root key source.
     pub(crate) async fn unwrap(&self, wrapped: &[u8], name: &str) -> Result<DataKey, TierError> {
         let root = self.needed_root()?;
         if let Ok(key) = root.unwrap(wrapped, name.as_bytes()) {
             return Ok(key);
         }
-        // The error of the second attempt says more.
+        // The error of the second attempt is more informative.
         let _ = self.reload_root().await;
         root.unwrap(wrapped, name.as_bytes()).map_err(|error| TierError::Unreadable(format!("{name}: {error}")))
     }

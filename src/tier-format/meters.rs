@@ -1,4 +1,4 @@
-//! What a broker has done in the tier, and what fails: for metrics and health.
+//! Counters and recent failures of a broker's tiered storage operations, for metrics and health checks.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +11,26 @@ use ottla_base::ids::{TopicId, WallMillis};
 pub enum TierWork {
     Copy,
     Fetch,
-    /// Raising the start of a log.
+    /// Advancing the log start offset.
     Delete,
-    /// A new replica starts from the tier.
+    /// Initializing a new replica from the tier.
     Start,
     /// Claiming the bucket, writing restore points and deleting objects.
     Keep,
     /// Searching and rewriting packs, and writing indexes.
     Rewrite,
-    /// Comparing the bucket with the manifest, and opening its keys.
+    /// Comparing the bucket with the manifest, and unwrapping its keys.
     Audit,
 }
 
-/// How many objects in the bucket one root key opens.
+/// How many objects in the bucket depend on one root key.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RootKeyUse {
     pub keys: u64,
     pub restore_points: u64,
 }
 
-/// Counts since the start of the broker.
+/// Counters since the broker started.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct TierCounts {
     pub requests: u64,
@@ -41,7 +41,7 @@ pub struct TierCounts {
 /// Why a kind of work fails.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TierFailure {
-    /// The first and the last failure since it last worked.
+    /// The times of the first and the latest failure since the last success.
     pub since_ms: WallMillis,
     pub last_ms: WallMillis,
     pub why: String,
@@ -62,7 +62,7 @@ struct TierReadings {
 pub struct TierMeters(Mutex<TierReadings>);
 
 impl TierMeters {
-    /// Counts a request for a topic, with its bytes, or as failed without them.
+    /// Counts a request for a topic, with its size. If `bytes` is `None`, the request is counted as failed.
     pub fn count(&self, work: TierWork, topic: TopicId, bytes: Option<u64>) {
         let readings = &mut *self.0.lock();
         for counts in [readings.by_topic.entry((topic, work)).or_default(), readings.totals.entry(work).or_default()] {
@@ -85,7 +85,8 @@ impl TierMeters {
         self.0.lock().by_topic.retain(|(topic, _), _| kept(*topic));
     }
 
-    /// Notes how an attempt ended, and logs when work begins to fail, once a minute while it does, and when it works.
+    /// Records the outcome of an attempt. Logs when the work starts failing, once a minute while it fails, and when it
+    /// recovers.
     pub fn note(&self, work: TierWork, now_ms: WallMillis, failure: Option<String>) {
         let failures = &mut self.0.lock().failures;
         match (failure, failures.remove(&work)) {
@@ -106,18 +107,19 @@ impl TierMeters {
         self.0.lock().failures.iter().map(|(work, failure)| (*work, failure.clone())).collect()
     }
 
-    /// On the keeper: when it last wrote a restore point, or else when it became the keeper.
+    /// On the tier maintainer: when it last wrote a restore point or, if it has not, when it became the tier
+    /// maintainer.
     pub fn restore_point_ms(&self) -> Option<WallMillis> {
         self.0.lock().restore_point_ms
     }
 
-    /// The same, but only once this keeper has written one.
+    /// Like `restore_point_ms`, but `None` until this tier maintainer has written a restore point.
     pub fn written_restore_point_ms(&self) -> Option<WallMillis> {
         let readings = self.0.lock();
         readings.written_ms.filter(|_| readings.written_ms == readings.restore_point_ms)
     }
 
-    /// On the keeper, once it has checked the bucket: the root keys that are needed there, by id.
+    /// On the tier maintainer, once it has checked the bucket: the root keys that the bucket's objects need, by id.
     pub fn root_keys(&self) -> Option<BTreeMap<u64, RootKeyUse>> {
         self.0.lock().root_keys.clone()
     }

@@ -1,6 +1,6 @@
-//! The bytes of a pack: magic and id, the runs, their table, and a trailer. Pure.
+//! The binary format of a pack: magic and id, the runs, a table of the runs, and a trailer. Pure.
 //!
-//! Readers find runs by the manifest. The table also names the dead ones, and lets a manifest be rebuilt.
+//! Readers locate runs through the manifest. The table also lists dead runs, and allows a manifest to be rebuilt.
 
 use bytes::{Buf, Bytes};
 
@@ -11,16 +11,17 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_image::fields::{FieldReader, FieldWriter};
 use ottla_image::tier::{PackId, RUN_BYTES, Run};
 
-/// A pack is full at this size: one PUT, without parts whose leftovers are billed and not listed.
+/// The size at which a pack is full. It is uploaded with one PUT, because the leftovers of a multipart upload are
+/// billed but not listed.
 pub const PACK_BYTES: usize = 64 << 20;
-/// It is also full with this many runs, which are committed by one entry of the metadata log.
+/// A pack is also full at this many runs, because they are committed by a single metadata log entry.
 const RUNS_MAX: usize = 20_000;
 
 const MAGIC: [u8; 4] = formats::TIER_PACK_1.marker();
 const HEADER_BYTES: usize = 20;
 pub(crate) const TRAILER_BYTES: usize = 12;
 
-/// A pack in memory.
+/// Builds a pack in memory.
 pub struct PackWriter {
     id: PackId,
     parts: Vec<Bytes>,
@@ -40,17 +41,17 @@ impl PackWriter {
         self.id
     }
 
-    /// The lengths of its runs.
+    /// The total length of the pack's runs.
     pub fn bytes(&self) -> u32 {
         self.bytes
     }
 
-    /// The bytes that it still takes; 0 if it is full.
+    /// The free space in the pack, in bytes; 0 if it is full.
     pub fn room(&self) -> usize {
         if self.table.len() >= RUNS_MAX { 0 } else { PACK_BYTES.saturating_sub(self.bytes as usize) }
     }
 
-    /// Gives runs their places.
+    /// Appends runs to the pack, and returns them with their positions.
     pub fn add(&mut self, runs: Vec<WrittenRun>) -> Vec<Run> {
         let first = self.table.len();
         for WrittenRun { id, run, parts } in runs {
@@ -85,12 +86,12 @@ impl PackWriter {
     }
 }
 
-/// Where the table of a pack with so many bytes of runs begins.
+/// The position of the table in a pack whose runs take `run_bytes`.
 pub(crate) fn table_position(run_bytes: u32) -> u64 {
     HEADER_BYTES as u64 + u64::from(run_bytes)
 }
 
-/// The length of a table that begins with the number of its runs.
+/// The length of a table, computed from the run count at its start.
 pub(crate) fn table_length(start: &[u8]) -> Result<u64, TierError> {
     Ok(start.len() as u64 + u64::from(FieldReader::new(start).u32()?) * (20 + RUN_BYTES) as u64)
 }
@@ -103,7 +104,7 @@ pub(crate) fn read_trailer(mut trailer: &[u8]) -> Result<(u64, u32), TierError> 
     Ok((u64::from(trailer.get_u32()), trailer.get_u32()))
 }
 
-/// The runs of a pack whose table begins at `position`. They fill all of it before.
+/// Decodes the table of a pack, which starts at `position`. The runs must fill all the space before it.
 pub(crate) fn read_table(
     table: &[u8],
     checksum: u32,

@@ -1,4 +1,4 @@
-//! What one cluster has in its bucket, and the packs among it: `packs/<id>`.
+//! Access to one cluster's objects in the bucket, in particular its packs, which are stored as `packs/<id>`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ pub struct Packs {
 }
 
 impl Packs {
-    /// `bucket` is the cluster's own folder. Without `root`, nothing encrypted can be read or written.
+    /// `bucket` is the cluster's own directory in the bucket. Without `root`, nothing encrypted can be read or written.
     pub fn new(env: &Env, bucket: Bucket, root: Option<RootKeys>) -> Packs {
         Packs { env: env.clone(), keys: Arc::new(TierKeys::new(env, bucket.clone(), root)), bucket }
     }
 
-    /// The same objects for a long scan; see [`Bucket::patient`].
+    /// A handle to the same objects that retries for longer, for use in long scans; see [`Bucket::patient`].
     pub fn patient(&self) -> Packs {
         Packs { bucket: self.bucket.patient(), ..self.clone() }
     }
@@ -57,13 +57,13 @@ impl Packs {
         self.bucket.delete(&name).await.map_err(|error| TierError::of(&name, error))
     }
 
-    /// Every object in the folder of packs: its name there, its id if that is one, and its bytes.
+    /// Lists every object under `packs/`: its name, its pack id if the name is a valid id, and its size.
     pub async fn list(&self) -> Result<Vec<(String, Option<PackId>, u64)>, TierError> {
         let listed = self.bucket.list("packs").await.map_err(|error| TierError::of("packs", error))?;
         Ok(listed.into_iter().map(|object| (object.name.clone(), id_of(&object.name), object.bytes)).collect())
     }
 
-    /// Shows the id and the size of every pack, without holding the listing.
+    /// Calls `visit` with the id and size of every pack, without holding the listing in memory.
     pub async fn visit(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<(), TierError> {
         if let Some((objects, example)) = self.visit_all(visit).await? {
             tracing::warn!(
@@ -89,7 +89,7 @@ impl Packs {
         Ok(other)
     }
 
-    /// As [`Packs::table`], for a pack whose runs are known to have `run_bytes`.
+    /// Like [`Packs::table`], for a pack whose runs are known to take `run_bytes`.
     pub async fn table_after(&self, pack: PackId, run_bytes: u32) -> Result<Vec<(TopicIdPartition, Run)>, TierError> {
         let start = pack::table_position(run_bytes);
         let length = pack::table_length(&self.get(pack, start..start + 4).await?)?;
@@ -103,7 +103,7 @@ impl Packs {
         }
     }
 
-    /// All runs in a pack of `bytes`, by its own table.
+    /// Reads all runs of a pack from the pack's own table. `bytes` is the size of the pack.
     pub async fn table(&self, pack: PackId, bytes: u64) -> Result<Vec<(TopicIdPartition, Run)>, TierError> {
         let short = || TierError::Unreadable(format!("{} is too short", name_of(pack)));
         let end = bytes.checked_sub(TRAILER_BYTES as u64).ok_or_else(short)?;
@@ -140,7 +140,7 @@ impl Packs {
         self.open(id, run, self.part(run, 0, run.length).await?).await
     }
 
-    /// The same from the `stored` bytes of the run.
+    /// Like `whole`, but decodes the run's already fetched `stored` bytes.
     pub async fn open(
         &self,
         id: TopicIdPartition,
@@ -166,7 +166,7 @@ impl Packs {
         self.env.blocking(open).await
     }
 
-    /// Bytes of a pack as they are stored, unchecked.
+    /// Reads a byte range of a pack as stored, without verifying it.
     pub async fn get(&self, pack: PackId, range: Range<u64>) -> Result<Bytes, TierError> {
         let name = name_of(pack);
         self.bucket.get_range(&name, range).await.map_err(|error| TierError::of(&name, error))

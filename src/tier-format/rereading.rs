@@ -1,7 +1,7 @@
-//! Repeats the reads on which a lasting decision depends: to delete an object, to skip it in a recovery, or to give up
-//! the ownership of the bucket.
+//! Repeats the reads on which an irreversible decision depends: deleting an object, skipping it during recovery, or
+//! giving up ownership of the bucket.
 //!
-//! Invariant: a single corrupted response passes neither for an object's content nor for damage to the object.
+//! Invariant: a single corrupted response is never mistaken for an object's content, or for damage to the object.
 
 use bytes::Bytes;
 

@@ -1,7 +1,8 @@
-//! Restore points: `restore/<generation>-<metadata offset>` holds the image of the cluster, with its manifest.
+//! Restore points. The object `restore/<generation>-<metadata offset>` holds the cluster's metadata image, including
+//! its manifest.
 //!
-//! Layout: magic, time, the wrapped key or nothing, the snapshot, CRC-32C. With a root key, the snapshot is encrypted
-//! by a key of its own, since it holds the secrets of the metadata.
+//! Layout: magic, timestamp, the wrapped key (empty if unencrypted), the snapshot, CRC-32C. With a root key, the
+//! snapshot is encrypted with its own data key, because it contains the secrets in the metadata.
 
 use std::fmt;
 
@@ -17,12 +18,13 @@ use ottla_image::ClusterImage;
 use ottla_image::fields::{FieldReader, FieldWriter};
 
 const MAGIC: u32 = u32::from_be_bytes(formats::RESTORE_POINT_1.marker());
-/// The magic, the time, the length of the wrapped key, and the id of the root key with which that begins.
+/// The size of the magic, the timestamp, the length of the wrapped key, and the root key id at the start of the wrapped
+/// key.
 const HEAD_BYTES: u64 = 24;
-/// The folder of restore points, and what their keys are wrapped for.
+/// The directory of the restore points. It is also the context with which their keys are wrapped.
 const FOLDER: &str = "restore";
 
-/// The name of a restore point. A greater one is newer.
+/// The name of a restore point. Newer restore points sort later.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RestorePointName {
     pub generation: i64,
@@ -35,23 +37,23 @@ impl fmt::Display for RestorePointName {
     }
 }
 
-/// The cluster at one time.
+/// A snapshot of the cluster metadata at one point in time.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RestorePoint {
     pub written_ms: WallMillis,
     pub image: ClusterImage,
 }
 
-/// What the first bytes of a restore point say. No checksum covers them alone.
+/// The header fields of a restore point. They have no checksum of their own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestorePointHead {
     pub written_ms: WallMillis,
-    /// The id of the root key that opens it; `None` if it is not encrypted.
+    /// The id of the root key that decrypts the restore point; `None` if it is not encrypted.
     pub root: Option<u64>,
 }
 
 impl RestorePointName {
-    /// Reads `GENERATION-OFFSET`, with or without the folder.
+    /// Parses `GENERATION-OFFSET`, with or without the directory prefix.
     pub fn parse(text: &str) -> Option<RestorePointName> {
         let (generation, offset) = text.strip_prefix("restore/").unwrap_or(text).split_once('-')?;
         Some(RestorePointName { generation: generation.parse().ok()?, offset: offset.parse().ok()? })
@@ -73,7 +75,7 @@ impl Packs {
         }
     }
 
-    /// Reads, checks and opens a restore point.
+    /// Reads, verifies and decrypts a restore point.
     pub async fn read_restore_point(&self, name: RestorePointName) -> Result<RestorePoint, TierError> {
         let packs = self.clone();
         let bytes = self.get_restore_point(name).await?;
@@ -88,7 +90,7 @@ impl Packs {
         Ok(names)
     }
 
-    /// The bytes of a restore point, which may be stored under any name. Blocking.
+    /// Encodes a restore point. The result may be stored under any name. Blocking.
     pub fn encode_restore_point(&self, point: &RestorePoint) -> Bytes {
         let mut out = FieldWriter::new();
         let snapshot = point.image.encode_snapshot();
@@ -110,8 +112,8 @@ impl Packs {
         bytes.into()
     }
 
-    /// Checks and opens what [`Packs::encode_restore_point`] gave. With a root key, one that is not encrypted is opened
-    /// too: it may be from before encryption was switched on.
+    /// Verifies and decodes the output of [`Packs::encode_restore_point`]. An unencrypted restore point is accepted
+    /// even with a root key, because it may predate enabling encryption.
     pub async fn decode_restore_point(&self, bytes: &[u8]) -> Result<RestorePoint, TierError> {
         let unreadable =
             |why: &dyn fmt::Display| TierError::Unreadable(format!("cannot read the restore point: {why}"));

@@ -1,8 +1,9 @@
-//! The bytes of a run: a head, then blocks of whole batches. Pure.
+//! The binary format of a run: a head, followed by blocks of whole batches. Pure.
 //!
-//! Invariants: the manifest has the checksum of the head, and the head those of the blocks, all over the stored bytes.
-//! With a key, head and blocks are each encrypted, and bound to their pack, partition, run and place in it. A run has
-//! one leader epoch. Every transaction in it is decided, so its list of aborted ones is complete.
+//! Invariants: the manifest holds the checksum of the head, and the head holds the checksums of the blocks, all
+//! computed over the stored bytes. With a key, the head and each block are encrypted separately, and bound to their
+//! pack, partition, run and position in the run. A run has a single leader epoch. Every transaction in it is committed
+//! or aborted, so its list of aborted transactions is complete.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +17,12 @@ use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_image::tier::{PackId, Run};
 use ottla_records::{BatchHeader, MAGIC, checksum};
 
-/// The most bytes of a block, unless it is a single batch: the unit of a GET, of checking and of encrypting.
+/// The maximum size of a block, unless it is a single batch. A block is the unit of GET requests, checksums and
+/// encryption.
 pub const BLOCK_BYTES: usize = 2 << 20;
 
 const HEAD_VERSION: u8 = 0;
-/// The index under which a head is encrypted.
+/// The block index that is used when encrypting a head.
 const HEAD: u32 = u32::MAX;
 
 /// An aborted transaction, from its first record to its marker.
@@ -31,13 +33,13 @@ pub struct AbortedRange {
     pub producer_id: ProducerId,
 }
 
-/// What a head says of one block.
+/// The entry for one block in a run's head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RunBlock {
     /// The offset after its last batch.
     pub to: Offset,
     pub max_timestamp: WallMillis,
-    /// From the start of the run.
+    /// The block's position, relative to the start of the run.
     pub position: u32,
     pub length: u32,
     checksum: u32,
@@ -51,16 +53,16 @@ pub struct RunHead {
     pub aborted: Vec<AbortedRange>,
 }
 
-/// What is known of new runs before their batches.
+/// The properties of new runs that are known before their batches are read.
 #[derive(Clone)]
 pub struct RunPlan {
     pub pack: PackId,
     pub id: TopicIdPartition,
     pub from: Offset,
-    /// The jobs up to this one were applied to the batches.
+    /// All jobs up to and including this one have been applied to the batches.
     pub order: u32,
     pub key: Option<DataKey>,
-    /// The age of a run whose records have no timestamps counts from here.
+    /// The timestamp of a run whose records have no timestamps, from which its age is measured.
     pub now_ms: WallMillis,
 }
 
@@ -74,26 +76,26 @@ pub struct RunLimits {
 impl RunLimits {
     pub const NONE: RunLimits = RunLimits { bytes: u64::MAX, span_ms: i64::MAX };
 
-    /// A run may always be a thousandth of its log, so that a large log has few runs.
+    /// Allows a run to be at least a thousandth of its log's size, so that a large log has few runs.
     pub fn for_log(self, log_bytes: u64) -> RunLimits {
         RunLimits { bytes: self.bytes.max(log_bytes / 1000), ..self }
     }
 }
 
-/// A run that has no place in its pack yet, and its bytes.
+/// An encoded run that has no position in its pack yet.
 pub struct WrittenRun {
     pub(crate) id: TopicIdPartition,
     pub(crate) run: Run,
     pub(crate) parts: Vec<Bytes>,
 }
 
-/// Turns consecutive batches of one partition into runs: one for each leader epoch, or more to keep the limits.
+/// Turns consecutive batches of one partition into runs: one for each leader epoch, or more to stay within the limits.
 pub struct RunWriter {
     plan: RunPlan,
     limits: RunLimits,
     done: Vec<WrittenRun>,
-    /// The largest timestamp up to the first batch of this run that has one. It never falls, so timestamps in disorder
-    /// make few runs.
+    /// The largest timestamp seen up to this run's first batch with a timestamp. It never decreases, so out-of-order
+    /// timestamps produce few runs.
     since_ms: WallMillis,
     /// The run being written, its closed blocks, and the open one.
     run: Run,
@@ -136,12 +138,12 @@ impl RunWriter {
         self.run.to
     }
 
-    /// Of all batches so far.
+    /// The total size of all batches added so far.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Adds the next batches, with at least the aborted transactions that overlap them.
+    /// Adds the next batches. `aborted` must include every aborted transaction that overlaps them.
     pub fn push(&mut self, batches: Vec<Bytes>, aborted: &[AbortedRange]) -> Result<(), TierError> {
         self.aborted.extend(aborted);
         for batch in batches {
@@ -244,7 +246,7 @@ fn associated(id: TopicIdPartition, run: &Run, index: u32) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// A run of a partition with its key: what checks and opens its bytes.
+/// Verifies and decrypts the stored bytes of one run of a partition.
 pub(crate) struct RunOpener {
     pub id: TopicIdPartition,
     pub run: Run,
@@ -272,7 +274,7 @@ impl RunOpener {
             Ok(AbortedRange { first_offset: fields.i64()?, last_offset: fields.i64()?, producer_id: fields.i64()? })
         })?;
         let is_whole = next == self.run.length && blocks.last().is_some_and(|last| last.to >= self.run.to);
-        // The manifest of a cluster that went back in time may name only the first part of a run.
+        // The manifest of a cluster that was restored to an earlier state may cover only the first part of a run.
         blocks.truncate(1 + blocks.partition_point(|block| block.to < self.run.to));
         blocks.last_mut().into_iter().for_each(|last| last.to = self.run.to);
         match is_whole && blocks.is_sorted_by(|earlier, later| earlier.to < later.to) {
@@ -281,7 +283,7 @@ impl RunOpener {
         }
     }
 
-    /// The batches of the block `index`, each checked as one from a disk is.
+    /// Decodes the batches of block `index`. Each is validated like a batch read from disk.
     pub fn block(&self, head: &RunHead, index: usize, stored: Bytes) -> Result<Vec<Bytes>, TierError> {
         let block = head.blocks[index];
         let plain = self.open(index as u32, stored, block.checksum)?;

@@ -1,4 +1,5 @@
-//! Packs read back, plain and encrypted; damage is refused; readers share requests and stay within their memory.
+//! Tests that plain and encrypted packs round-trip, that corruption is rejected, and that readers share requests and
+//! stay within their memory limit.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The tier of a running broker: its objects, the cache of its readers, and its meters.
+//! Tiered storage access for a running broker: its objects, its read cache, and its metrics.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub struct Tier {
 }
 
 impl Tier {
-    /// Its readers hold at most `cache_bytes`.
+    /// Creates the tier with a read cache of at most `cache_bytes`.
     pub fn new(env: &Env, packs: Packs, cache_bytes: usize) -> Tier {
         let meters = Arc::new(TierMeters::default());
         let cache = Arc::new(RunCache::new(env, packs.clone(), meters.clone(), cache_bytes));
@@ -39,12 +39,12 @@ impl Tier {
         &self.meters
     }
 
-    /// Reads from memory, and has what is missing there fetched. Never waits.
+    /// Reads from the cache, and starts fetching whatever is missing. Never waits.
     pub fn read(&self, reading: &TierReading<'_>) -> TierRead {
         self.cache.read(reading)
     }
 
-    /// The same for an offset in the log's span, whose runs `indexes` lists.
+    /// Like `read`, but for an offset in the log's span, whose runs are listed in `indexes`.
     pub fn read_indexed(&self, indexes: &TierIndexes, reading: &TierReading<'_>) -> TierRead {
         let query = RunQuery::at(reading.id, reading.from);
         let waiting = (&reading.wake, reading.bytes_max > 0);
@@ -61,7 +61,7 @@ impl Tier {
         &self.indexes
     }
 
-    /// Frees what no reader has used for a while.
+    /// Evicts cached data that no reader has used recently.
     pub fn free_idle(&self) {
         self.cache.free_idle();
     }

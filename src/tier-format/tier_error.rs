@@ -1,4 +1,4 @@
-//! Why something could not be read from the tier, or written to it.
+//! The errors of reading from and writing to tiered storage.
 
 use std::fmt;
 
@@ -8,11 +8,11 @@ use ottla_tier_store::BucketError;
 /// Why a request to the tier failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TierError {
-    /// The bucket is away or refuses, for this reason. Waiting may help.
+    /// The bucket is unavailable or rejected the request, for this reason. Retrying later may help.
     Unavailable(String),
     /// The object of this name is not in the bucket.
     Missing(String),
-    /// The bytes are not those that were written, or there is no key for them.
+    /// The data differs from what was written, or there is no key to decrypt it.
     Unreadable(String),
 }
 

@@ -1,7 +1,8 @@
-//! The stores of the three clouds, as `object_store` builds them.
+//! Builds the `object_store` clients for S3, Google Cloud Storage and Azure.
 //!
-//! Invariant: a builder that has no credentials turns to the metadata address, and Google's first to a file in the home
-//! folder. So each is given the one source that the settings name, and none reads the environment.
+//! Invariant: each builder is given the one credential source that the settings name, and none reads the environment. A
+//! builder without credentials would fall back to the instance metadata service, and Google's would first try a file in
+//! the home directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use ottla_base::env::Env;
 use ottla_config::{Config, LaterSettings, later_settings};
 use ottla_security::web_access::WebAccess;
 
-/// What the three have in common.
+/// The inputs that all three builders share.
 struct StoreParts<'a> {
     env: &'a Env,
     place: &'a CloudPlace,
@@ -39,14 +40,15 @@ struct StoreParts<'a> {
 #[derive(Clone, Debug)]
 struct Md5Uploads {
     connections: StoreConnections,
-    /// Azure's credentials and account: a signature with the account's key covers that header.
+    /// The Azure credentials and account. A request signed with the account key must be signed again, because the
+    /// signature covers that header.
     signer: Option<(SharedCredentials<AzureCredential>, String)>,
 }
 
-/// A store, and the way to ask it about old versions if there is one.
+/// A store, and its probe for old object versions if it has one.
 type CloudStore = (Arc<dyn ObjectStore>, Option<VersionProbe>);
 
-/// The store at `place`. Sends nothing.
+/// Builds the store at `place`. Sends no request.
 pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<CloudStore, String> {
     let settings = config.broker();
     let mut options = BTreeMap::new();
@@ -66,7 +68,7 @@ pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<Cl
     }
 }
 
-/// The credentials of AWS from `source`, for another service than a bucket. Sends nothing.
+/// The AWS credentials from `source`, for a service other than S3. Sends no request.
 pub(crate) fn aws_credentials(
     env: &Env,
     source: CredentialSource,
@@ -87,10 +89,10 @@ impl StoreParts<'_> {
         let builder = with_encryption(builder.with_retry(no_retries()).with_http_connector(uploads), settings)?;
         let builder = match &self.place.endpoint {
             Some(endpoint) => builder.with_endpoint(endpoint),
-            // AWS's certificate does not cover a name with dots.
+            // AWS's TLS certificate does not cover a bucket name that contains dots.
             None => builder.with_virtual_hosted_style_request(!self.place.bucket.contains('.')),
         };
-        // Not every compatible store has DeleteObjects.
+        // Not every S3-compatible store supports DeleteObjects.
         let store = self.with_aws_source(builder)?.with_disable_bulk_delete(true).build().map_err(refused)?;
         let bucket = &self.place.bucket;
         let url = match &self.place.endpoint {
@@ -176,7 +178,7 @@ impl StoreParts<'_> {
         Ok((Arc::new(store.map_err(refused)?), Some(probe)))
     }
 
-    /// The credentials of a source that gives keys.
+    /// The credential provider for a source that provides keys.
     fn of_keys<C: 'static>(&self, from_keys: FromKeys<C>) -> Result<SharedCredentials<C>, String> {
         match &self.place.source {
             CredentialSource::Keys(keys) => from_keys(keys).map_err(|why| format!("ottla.tier.credentials: {why}")),
@@ -222,7 +224,7 @@ impl HttpService for Md5Uploads {
     }
 }
 
-/// Has uploads ask for the server-side encryption of the settings.
+/// Configures uploads to request the server-side encryption that the settings specify.
 fn with_encryption(mut builder: AmazonS3Builder, settings: &LaterSettings) -> Result<AmazonS3Builder, String> {
     let key = Some(settings.ottla_tier_sse_kms_key_id.as_str()).filter(|key| !key.is_empty());
     let kind = settings.ottla_tier_sse.as_deref().or(key.map(|_| "aws:kms"));
@@ -237,7 +239,7 @@ fn with_encryption(mut builder: AmazonS3Builder, settings: &LaterSettings) -> Re
     Ok(builder)
 }
 
-/// Its retries would sleep on the real clock, and [`crate::Bucket`] has its own.
+/// Disables the retries of `object_store`, which would sleep on the real clock. [`crate::Bucket`] has its own retries.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }

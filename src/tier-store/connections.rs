@@ -1,7 +1,8 @@
-//! The HTTP client of the stores: hyper on the sockets of `Env`, with connections that are kept for the next request.
+//! The HTTP client for object stores: hyper over the sockets of `Env`, with a pool of keep-alive connections.
 //!
-//! Invariants: a connection serves one request at a time, and closes when that request is dropped. Redirects are not
-//! followed. Of a refusal only the code and the message are passed on, since its body may repeat a session token.
+//! Invariants: a connection serves one request at a time, and is closed if that request is dropped. Redirects are not
+//! followed. Only the code and message of an error response are passed on, because its body may contain a session
+//! token.
 
 use std::fmt;
 use std::pin::Pin;
@@ -33,11 +34,11 @@ use ottla_security::web_access::WebAccess;
 const KEPT_MAX: usize = 32;
 /// S3 closes a connection after 20 idle seconds, and some proxies after 5.
 const IDLE_MAX: Duration = Duration::from_secs(4);
-/// The largest answer that is not an object: a page of a listing, credentials, a refusal.
+/// The maximum size of a response that is not an object, such as a listing page, credentials or an error.
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
 const REASON_CHARACTERS_MAX: usize = 300;
 
-/// Marks a request whose sender reads the body piece by piece, and bounds it.
+/// Marks a request whose caller streams the response body and enforces its own size limit.
 #[derive(Clone, Copy)]
 pub(crate) struct ObjectBody;
 
@@ -46,7 +47,7 @@ pub(crate) struct ObjectBody;
 pub(crate) struct StoreConnections {
     env: Env,
     access: Arc<WebAccess>,
-    /// With the time of their last use, the oldest first.
+    /// The idle connections, each with the time of its last use, oldest first.
     kept: Arc<Mutex<Vec<(StoreConnection, Instant)>>>,
 }
 
@@ -57,7 +58,7 @@ struct StoreConnection {
     task: AbortHandle,
 }
 
-/// A body that gives its connection back when it has ended.
+/// A response body that returns its connection to the pool once it has been fully read.
 struct ArrivingBody {
     body: Incoming,
     connection: Option<StoreConnection>,
@@ -102,7 +103,7 @@ impl StoreConnections {
         }
         let stream = Box::pin(web::connect(&self.env, &self.access, origin)).await?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(words)?;
-        // The answer says what went wrong.
+        // A connection error is reported through the request's result.
         let task = self.env.spawn(async move { drop(connection.await) }).abort_handle();
         Ok(StoreConnection { origin: origin.to_owned(), sender, task })
     }
@@ -170,7 +171,7 @@ fn words(error: impl std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
-/// The code and the message of a refusal, in the stores' XML or in OAuth's JSON.
+/// Extracts the code and message from an error response, in the stores' XML format or OAuth's JSON format.
 fn reason(document: &[u8]) -> String {
     let text = String::from_utf8_lossy(document);
     let json: serde_json::Value = serde_json::from_slice(document).unwrap_or_default();

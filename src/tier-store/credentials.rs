@@ -1,5 +1,5 @@
-//! The sources of credentials that `object_store` lacks: a file that is read again, and Google's metadata service
-//! without a look into the home folder.
+//! Credential sources that `object_store` lacks: a file that is re-read, and Google's metadata service without first
+//! checking the home directory.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ const TOKEN_MARGIN_SECONDS: u64 = 240;
 const TOKEN_SECONDS_MAX: u64 = 3600;
 
 pub(crate) type SharedCredentials<C> = Arc<dyn CredentialProvider<Credential = C>>;
-/// Makes credentials of keys. The error shows none of them.
+/// Builds a credential provider from keys. Its error never contains a key.
 pub(crate) type FromKeys<C> = Box<dyn Fn(&WrittenKeys) -> Result<SharedCredentials<C>, String> + Send + Sync>;
 
 /// Keys in a file that another program renews before they expire.
@@ -32,16 +32,17 @@ pub(crate) struct KeysInFile<C> {
     pub cloud: Cloud,
     pub path: PathBuf,
     pub from_keys: FromKeys<C>,
-    /// Kept while the keys stay the same, with the token that they were exchanged for.
+    /// The provider for the last keys read, including the token that they were exchanged for. It is reused until the
+    /// keys change.
     pub last: Mutex<Option<(WrittenKeys, SharedCredentials<C>)>>,
 }
 
-/// The service account of an instance or a pod of Google Cloud.
+/// The service account of a Google Cloud instance or pod.
 pub(crate) struct GoogleInstance {
     pub env: Env,
     pub connections: StoreConnections,
     pub address: String,
-    /// With the time from which a new one is asked for.
+    /// The cached token, and the time from which a new one is requested.
     pub token: Mutex<Option<(Arc<GcpCredential>, Instant)>>,
 }
 

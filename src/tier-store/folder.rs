@@ -1,10 +1,10 @@
-//! Objects as files in a folder, which all nodes of a cluster share.
+//! Stores objects as files in a directory that all nodes of a cluster share.
 //!
-//! The folder store of `object_store` is not used: it makes its root anew, takes a missing root for an empty one, and
-//! leaves the halves of files behind where no listing finds them.
+//! The local file store of `object_store` is not used, because it recreates its root, treats a missing root as empty,
+//! and leaves partial files behind where no listing finds them.
 //!
-//! Invariants: the root is never created, so one that is not mounted is a failure. A file gets its name after it was
-//! synced. A file system that hangs holds `THREADS_MAX` threads at most, and none that the logs need.
+//! Invariants: the root is never created, so an unmounted root is an error. A file gets its final name only after it
+//! has been synced. A hung file system blocks at most `THREADS_MAX` threads, and none that the logs need.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -23,12 +23,12 @@ use ottla_base::env::Env;
 
 const THREADS_MAX: usize = 16;
 const LIST_TIMEOUT: Duration = Duration::from_secs(1800);
-/// Records and metadata are closed to other users, as in a data directory.
+/// As in a data directory, other users have no access to records and metadata.
 const FILE_MODE: u32 = 0o660;
 const FOLDER_MODE: u32 = 0o770;
-/// The folder in the root in which files are written.
+/// The subdirectory of the root in which files are written before they get their final name.
 const PARTIAL: &str = ".partial";
-/// After this time, the writer of a partial file has died.
+/// After this time, the writer of a partial file is assumed to have died.
 const PARTIAL_SECONDS_MAX: i64 = 3600;
 
 pub(crate) struct FolderShelf {
@@ -42,7 +42,7 @@ impl FolderShelf {
         FolderShelf { env: env.clone(), root: root.into(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
     }
 
-    /// Runs `work` on the root. Whatever it has found counts only if the root was there before and after.
+    /// Runs `work` on the root directory. Its result is used only if the root existed both before and after.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Path) -> Result<T, BucketError> + Send + 'static,
@@ -70,7 +70,7 @@ impl Shelf for FolderShelf {
             let file = root.join(path);
             let name = || if must_be_new { fs::hard_link(&partial, &file) } else { fs::rename(&partial, &file) };
             let named = write_synced(&partial, &parts).and_then(|()| name());
-            // A later deletion removes what stays.
+            // If this fails, a later deletion removes the leftover file.
             let _ = fs::remove_file(&partial);
             match named.and_then(|()| sync_folder_of(&file)) {
                 Err(error) if must_be_new && error.kind() == ErrorKind::AlreadyExists => Err(BucketError::Exists),
@@ -100,7 +100,7 @@ impl Shelf for FolderShelf {
         let path = path.to_owned();
         let now_s = self.env.wall_ms() / 1000;
         let delete = move |root: &Path| {
-            // What a crash has left of this object holds the same records.
+            // A partial file of this object that was left by a crash holds the same records.
             for (name, found) in entries(&root.join(PARTIAL))? {
                 if name.starts_with(&partial_prefix(&path)) || found.mtime() < now_s - PARTIAL_SECONDS_MAX {
                     remove(&root.join(PARTIAL).join(name))?;
@@ -151,13 +151,13 @@ fn partial_prefix(path: &str) -> String {
     format!("{}#", path.replace('/', "#"))
 }
 
-/// Makes the folders between `root` and the file `path`, one by one, so that the root itself is never made.
+/// Creates the directories between `root` and the file `path` one at a time, so that the root itself is never created.
 fn make_folders(root: &Path, path: &str) -> io::Result<()> {
     for (end, _) in path.match_indices('/') {
         let folder = root.join(&path[..end]);
         match fs::DirBuilder::new().mode(FOLDER_MODE).create(&folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-            // Also if it was there: the process that made it may not have got this far.
+            // Sync even if the directory already existed: the process that created it may not have got this far.
             _ => sync_folder_of(&folder)?,
         }
     }
@@ -178,7 +178,8 @@ fn sync_folder_of(file: &Path) -> io::Result<()> {
     File::open(file.parent().unwrap_or(file))?.sync_all()
 }
 
-/// What is in a folder, without hidden names, such as those of NFS. A folder that was never written to is empty.
+/// Lists a directory, skipping hidden files such as those that NFS creates. A directory that was never written to is
+/// empty.
 fn entries(folder: &Path) -> io::Result<Vec<(String, fs::Metadata)>> {
     let mut found = Vec::new();
     for entry in if_there(fs::read_dir(folder))?.into_iter().flatten() {

@@ -1,6 +1,7 @@
-//! Logins to Amazon MSK with the tier's sources of credentials, from the properties `sasl.aws.*` of a client.
+//! IAM authentication to Amazon MSK. It uses the credential sources of tiered storage, configured by a client's
+//! `sasl.aws.*` properties.
 //!
-//! Invariant: only the environment and written keys are used without being named.
+//! Invariant: only environment variables and explicitly configured keys are used without naming a credential source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,14 +30,16 @@ struct IamSigner {
     env: Env,
     mechanism: IamMechanism,
     credentials: SharedCredentials<AwsCredential>,
-    /// That of the properties, which overrides a broker's name, and that of the environment, which does not.
+    /// The region from the properties, which overrides the region in a broker's host name, and the region from the
+    /// environment, which does not.
     regions: [Option<String>; 2],
-    /// The token would let any host that gets it act as this process.
+    /// If true, the token is sent only to MSK brokers, because any host that receives it could impersonate this
+    /// process.
     is_only_for_msk: bool,
 }
 
-/// `connector`, with a login by IAM if the properties ask for one. `variable` gives the environment. The
-/// properties `are_foreign` if someone else wrote them than who owns that environment.
+/// Adds IAM authentication to `connector` if the properties request it. `variable` looks up environment variables.
+/// `are_foreign` is true if the properties were written by someone other than the owner of that environment.
 pub fn with_iam_login(
     connector: Connector,
     values: &BTreeMap<String, String>,
@@ -57,7 +60,7 @@ pub fn with_iam_login(
     let source = CredentialSource::named(written, Cloud::S3, variable)?;
     let regions =
         [text("region").map(str::to_owned), variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"))];
-    // It becomes part of the address of AWS's token service.
+    // The region becomes part of the address of the AWS token service.
     if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
         return Err(format!("{PREFIX}.region and AWS_REGION must each be a region name, such as us-east-1"));
     }

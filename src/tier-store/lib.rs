@@ -48,17 +48,18 @@ pub use iam_login::with_iam_login;
 pub use object_store;
 pub use shelf::{BucketError, StoredObject};
 
-/// The time for listing the clusters in a bucket.
+/// The timeout for listing the clusters in a bucket.
 const FOLDERS_TIMEOUT: Duration = Duration::from_secs(300);
-/// The attempts of one request. The pause between them triples, and is up to twice as long by chance.
+/// The maximum number of attempts for one request. The pause between attempts triples each time, and random jitter
+/// makes it up to twice as long.
 const ATTEMPTS_MAX: u32 = 4;
 const FIRST_PAUSE_MS: u64 = 40;
-/// The attempts of one request in a long scan, whose pauses add up to at least 43 seconds.
+/// The maximum number of attempts for one request in a long scan. The pauses add up to at least 43 seconds.
 const PATIENT_ATTEMPTS_MAX: u32 = 8;
 /// The longest listing that is held in memory: 600 TB in packs of 64 MiB.
 const LISTED_MAX: usize = 10_000_000;
 
-/// A bucket, or a folder in it. Cheap to clone. Names have `/` between their parts.
+/// A bucket, or a directory in it. Cheap to clone. The components of an object name are separated by `/`.
 #[derive(Clone)]
 pub struct Bucket {
     shared: Arc<SharedBucket>,
@@ -68,14 +69,14 @@ pub struct Bucket {
     is_patient: bool,
 }
 
-/// The requests since the bucket was opened. All pages of a listing count as one.
+/// Request counts since the bucket was opened. All pages of a listing count as one request.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct BucketRequests {
     pub put: u64,
     pub get: u64,
     pub delete: u64,
     pub list: u64,
-    /// Those of all kinds that ended with [`BucketError::Failed`].
+    /// The requests of any kind that ended with [`BucketError::Failed`].
     pub failed: u64,
 }
 
@@ -92,7 +93,8 @@ struct SharedBucket {
 }
 
 impl Bucket {
-    /// The bucket that the settings name; `None` without `ottla.tier.url`. Sends nothing. The error names a setting.
+    /// Opens the bucket that the settings name. Returns `None` without `ottla.tier.url`. Sends no request. An error
+    /// names the invalid setting.
     pub fn open(env: &Env, config: &Config) -> Result<Option<Bucket>, String> {
         let Some(place) = BucketPlace::of(config)? else { return Ok(None) };
         Ok(Some(match place {
@@ -108,25 +110,25 @@ impl Bucket {
         }))
     }
 
-    /// A bucket on any store, for tests and the simulation. Messages call it `place`.
+    /// A bucket backed by any store, for tests and the simulation. Messages refer to it as `place`.
     pub fn on(env: &Env, store: Arc<dyn ObjectStore>, place: &str) -> Bucket {
         Bucket::of(env, Box::new(ObjectShelf { env: env.clone(), store, versions: None }), place)
     }
 
-    /// A folder of this bucket.
+    /// A handle to a directory in this bucket.
     pub fn below(&self, folder: &str) -> Bucket {
         let folder = folder.trim_matches('/');
         let prefix = if folder.is_empty() { self.prefix.clone() } else { format!("{}{folder}/", self.prefix).into() };
         Bucket { prefix, ..self.clone() }
     }
 
-    /// The same bucket, in which every write and deletion fails without a request.
+    /// A read-only handle to the same bucket. Every write and deletion fails without sending a request.
     pub fn read_only(&self) -> Bucket {
         Bucket { is_read_only: true, ..self.clone() }
     }
 
-    /// The same bucket for a long scan, which one failed request would discard. Requests are repeated for longer, and
-    /// reads also after a timeout.
+    /// A handle to the same bucket for a long scan, whose progress one failed request would discard. It retries
+    /// requests for longer, and also retries reads after a timeout.
     pub fn patient(&self) -> Bucket {
         Bucket { is_patient: true, ..self.clone() }
     }
@@ -136,18 +138,18 @@ impl Bucket {
         self.write(name, parts, false).await
     }
 
-    /// Writes an object unless there is one of that name.
+    /// Writes an object unless one with that name already exists.
     pub async fn create(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
         self.write(name, vec![bytes], true).await
     }
 
-    /// A whole object.
+    /// Reads a whole object.
     pub async fn get(&self, name: &str) -> Result<Bytes, BucketError> {
         let path = self.path(name)?;
         self.read(&path, None).await
     }
 
-    /// Exactly this part of an object.
+    /// Reads exactly this byte range of an object.
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
         let path = self.path(name)?;
         if range.is_empty() {
@@ -174,7 +176,8 @@ impl Bucket {
         Ok(objects)
     }
 
-    /// Shows every object below `folder`, in any order. After a failed page, the listing continues where it was.
+    /// Calls `visit` for every object below `folder`, in any order. After a failed page, the listing resumes where it
+    /// stopped.
     pub async fn visit(&self, folder: &str, visit: &mut (dyn FnMut(StoredObject) + Send)) -> Result<(), BucketError> {
         let path = self.below(folder).own_path()?;
         let mut last = None::<String>;
@@ -188,14 +191,14 @@ impl Bucket {
             };
             let outcome = self.shared.shelf.list(&path, after.as_deref(), &mut note).await;
             failures = if last == after { failures + 1 } else { 1 };
-            // A page that hangs in the middle of a long listing is worth another attempt.
+            // A page that times out in the middle of a long listing is worth retrying.
             if !self.pause_for_retry(&outcome, failures, last.is_some()).await {
                 return self.explained("list", &path, outcome);
             }
         }
     }
 
-    /// The folders directly in this one, sorted.
+    /// The immediate subdirectories of this directory, sorted.
     pub async fn folders(&self) -> Result<Vec<String>, BucketError> {
         let path = self.own_path()?;
         let request = self.retried(&self.shared.list, || self.shared.shelf.folders(&path));
@@ -204,14 +207,14 @@ impl Bucket {
         Ok(folders)
     }
 
-    /// True if there may be old versions of the objects in this folder. Fails if the store does not say.
+    /// True if there may be old versions of the objects in this directory. Fails if the store does not report this.
     pub async fn keeps_versions(&self) -> Result<bool, BucketError> {
         let request = self.retried(&self.shared.list, || self.shared.shelf.keeps_versions(&self.prefix));
         let outcome = within(&self.shared.env, FOLDERS_TIMEOUT, request).await;
         self.explained("check the versioning of", &self.own_path()?, outcome)
     }
 
-    /// The requests of this bucket and of all that were made from it.
+    /// The request counts of this bucket and of all handles derived from it.
     pub fn requests(&self) -> BucketRequests {
         let SharedBucket { put, get, delete, list, failed, .. } = &*self.shared;
         let [put, get, delete, list, failed] = [put, get, delete, list, failed].map(|one| one.load(Ordering::Relaxed));
@@ -238,7 +241,7 @@ impl Bucket {
         self.explained("read", path, outcome)
     }
 
-    /// Makes a request until it succeeds or is not worth repeating, and counts each attempt.
+    /// Repeats a request until it succeeds or is not worth retrying, and counts each attempt.
     async fn retried<T, F>(&self, count: &AtomicU64, attempt: impl Fn() -> F) -> Result<T, BucketError>
     where
         F: Future<Output = Result<T, BucketError>>,
@@ -255,7 +258,7 @@ impl Bucket {
         }
     }
 
-    /// Returns true, after a pause, if a request that has now failed so many times in a row should be repeated.
+    /// Returns true, after a pause, if a request that has failed `failures` times in a row should be retried.
     async fn pause_for_retry(&self, outcome: &Result<(), BucketError>, failures: u32, repeats_timeouts: bool) -> bool {
         let is_transient = match outcome {
             Err(BucketError::Transient(_)) => true,
@@ -271,7 +274,7 @@ impl Bucket {
         true
     }
 
-    /// Counts a failure, and says in it what was tried.
+    /// Counts a failure, and adds the attempted operation to its message.
     fn explained<T>(&self, verb: &str, path: &str, outcome: Result<T, BucketError>) -> Result<T, BucketError> {
         outcome.map_err(|error| {
             if matches!(error, BucketError::NotFound | BucketError::Exists) {
@@ -312,7 +315,7 @@ impl fmt::Debug for Bucket {
     }
 }
 
-/// Names may come from a listing or from an object, so none may lead out of the bucket.
+/// Validates a path. Names may come from a listing or from an object, so they must not be able to escape the bucket.
 fn checked(path: String) -> Result<String, BucketError> {
     if is_path(&path) { Ok(path) } else { Err(failed(format!("{path:?} is not a valid object name"))) }
 }

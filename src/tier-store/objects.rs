@@ -1,4 +1,4 @@
-//! Objects in a store of the crate `object_store`, and what its errors mean.
+//! Stores objects through the `object_store` crate, and classifies its errors.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,21 +15,21 @@ use crate::shelf::{BucketError, ObjectVisitor, Shelf, StoredObject, failed, part
 use crate::versions::VersionProbe;
 use ottla_base::env::Env;
 
-/// The time for one page of a listing.
+/// The timeout for one page of a listing.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Precedes the status of a response in a failure, also in one of `ottla_peer::web`, such as that of a proxy.
+/// The text before the HTTP status in an error message, including errors from `ottla_peer::web`, such as a proxy error.
 const STATUS: &str = "HTTP";
-/// The memory that is taken on the store's word for the size of an object.
+/// The maximum memory that is preallocated based on the object size that the store reports.
 const RESERVED_BYTES_MAX: usize = 128 << 20;
-/// What the stores say with a 404 when the whole bucket is missing.
+/// The texts in a 404 response which mean that the whole bucket is missing.
 const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "bucket does not exist"];
-/// What they say when only the object is missing. Any other 404 may come from a gateway in front of the store.
+/// The texts which mean that only the object is missing. Any other 404 may come from a gateway in front of the store.
 const NO_OBJECT: [&str; 2] = ["NoSuchKey", "BlobNotFound"];
 
 pub(crate) struct ObjectShelf {
     pub env: Env,
     pub store: Arc<dyn ObjectStore>,
-    /// `None` if the store cannot be asked about old versions.
+    /// `None` if the store cannot be queried for old versions.
     pub versions: Option<VersionProbe>,
 }
 
@@ -40,7 +40,7 @@ impl Shelf for ObjectShelf {
         let path = Path::parse(path).map_err(failed)?;
         let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
         let mode = if must_be_new { PutMode::Create } else { PutMode::Overwrite };
-        // The checksum of a pack takes a tenth of a second, for which producers must not wait.
+        // Checksumming a pack takes a tenth of a second, and must not block producers.
         match self.env.aside(async move { store.put_opts(&path, payload, mode.into()).await }).await {
             Ok(_) => Ok(()),
             // S3 gives this 409 to one of two racing writers, though the other may fail, too.
@@ -110,13 +110,15 @@ impl Shelf for ObjectShelf {
     }
 }
 
-/// `None` for the empty object that web consoles write in place of a folder.
+/// The name of `path` relative to `folder`. `None` for the empty object that web consoles create to represent a
+/// directory.
 fn name_in(folder: &str, path: &Path) -> Option<String> {
     let rest = path.as_ref().strip_prefix(folder)?;
     Some(if folder.is_empty() { rest } else { rest.strip_prefix('/')? }.to_owned())
 }
 
-/// A store in memory, and one part of Azure's batch deletion, report a missing object without an HTTP response.
+/// Distinguishes a missing object from other failures. The in-memory store, and one part of Azure's batch deletion,
+/// report a missing object without an HTTP response.
 fn missing_or_failed(error: &Error) -> BucketError {
     let said = cause_of(error);
     let is_from_store = status_in(&said).is_none() || NO_OBJECT.iter().any(|code| said.contains(code));
@@ -137,7 +139,7 @@ fn cause_of(error: &Error) -> String {
     cause.to_string().replace("Server returned non-2xx status code:", STATUS)
 }
 
-/// The cause, and what to do about it.
+/// Converts an error into a message with its cause and a suggested fix.
 fn explained(error: &Error) -> BucketError {
     let said = cause_of(error);
     let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
@@ -155,7 +157,7 @@ fn explained(error: &Error) -> BucketError {
     if is_transient(&said) { BucketError::Transient(why) } else { BucketError::Failed(why) }
 }
 
-/// Of the statuses 4xx, only a timeout, a conflict, throttling and a gateway's 404 are transient.
+/// Among 4xx statuses, only a timeout, a conflict, throttling and a gateway's 404 are transient.
 fn is_transient(said: &str) -> bool {
     match status_in(said) {
         None | Some(408 | 409 | 429 | 500..) => true,

@@ -1,6 +1,7 @@
-//! What the settings `ottla.tier.*` say about the place of the bucket and the source of its credentials.
+//! Parses the `ottla.tier.*` settings into the bucket's location and its credential source.
 //!
-//! Invariants: pure. There is no default source, and a source that lacks something is an error, never another source.
+//! Invariants: pure. There is no default credential source. An incomplete source is an error, and never falls back to
+//! another source.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use object_store::signer::Url;
 use crate::shelf::is_path;
 use ottla_config::Config;
 
-/// The address at which the instances of all three clouds get their credentials.
+/// The address of the instance metadata service in all three clouds.
 const METADATA_ADDRESS: &str = "http://169.254.169.254";
 const URL_FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";
 
@@ -35,7 +36,7 @@ pub(crate) struct CloudPlace {
     pub source: CredentialSource,
 }
 
-/// Keys as they are written. What each store takes for `secret` and `token` is in the table of settings.
+/// Keys as configured. The settings table describes what each store expects for `secret` and `token`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct WrittenKeys {
     pub id: Option<String>,
@@ -57,16 +58,16 @@ pub(crate) enum CredentialSource {
     Keys(WrittenKeys),
     /// Read for every request.
     File(PathBuf),
-    /// A token in a file, which is exchanged for a role of AWS or for a client of Azure in its tenant.
+    /// A token in a file, which is exchanged for the credentials of an AWS role, or of an Azure client in its tenant.
     WebIdentity {
         token_file: String,
         role: String,
         tenant: String,
         endpoint: Option<String>,
     },
-    /// The agent of ECS, by the path of its address.
+    /// The ECS credentials agent, identified by the path of its URL.
     Task(String),
-    /// The agent of EKS Pod Identity.
+    /// The EKS Pod Identity agent.
     Pod {
         url: String,
         token_file: String,
@@ -81,7 +82,7 @@ impl BucketPlace {
         if settings.ottla_tier_url.is_empty() {
             return Ok(None);
         }
-        // The value is not repeated: a wrong one may hold a password.
+        // The error does not include the value, because an invalid URL may contain a password.
         let wrong = || format!("ottla.tier.url must be {URL_FORMS}, without credentials or a query string");
         let (scheme, rest) = settings.ottla_tier_url.trim_end_matches('/').split_once("://").ok_or_else(wrong)?;
         let later = ottla_config::later_settings(config);
@@ -128,7 +129,7 @@ impl CredentialSource {
         CredentialSource::named(written, cloud, &|variable| config.cloud_variable(variable).map(str::to_owned))
     }
 
-    /// `optional` gives the variables of the process.
+    /// Parses the credential source that the settings name. `optional` looks up the process's environment variables.
     pub fn named(
         SourceSettings { prefix, name, keys, file, endpoint }: SourceSettings<'_>,
         cloud: Cloud,
@@ -186,8 +187,8 @@ impl CredentialSource {
 }
 
 impl WrittenKeys {
-    /// The keys in a file: a key of a Google service account, or lines `NAME=value` with the names of the variables,
-    /// of which only those outside a section or in `[default]` count. The error says what is missing.
+    /// Parses the keys in a file: either a Google service account key, or `NAME=value` lines that use the environment
+    /// variable names. Only lines outside a section or in `[default]` are used. The error names what is missing.
     pub fn in_file(cloud: Cloud, text: &str) -> Result<WrittenKeys, String> {
         if cloud == Cloud::Google {
             return Ok(WrittenKeys { secret: Some(text.to_owned()), ..WrittenKeys::default() });
@@ -195,7 +196,7 @@ impl WrittenKeys {
         let mut counts = true;
         let mut pairs = Vec::new();
         for line in text.split(['\n', '\r']) {
-            // No key has a blank in it, so this begins a comment.
+            // No key contains whitespace, so these sequences start a comment.
             let end = [" #", "\t#", " ;", "\t;"].into_iter().filter_map(|mark| line.find(mark)).min();
             let line = line[..end.unwrap_or(line.len())].trim();
             if line.starts_with('[') {
@@ -207,7 +208,7 @@ impl WrittenKeys {
         WrittenKeys::named(cloud, |wanted| filled(value(wanted)?.1.trim().trim_matches(['"', '\''])))
     }
 
-    /// The keys under the names that the tools of AWS or Azure give them.
+    /// Looks up the keys under the variable names that the AWS or Azure tools use.
     fn named(cloud: Cloud, value: impl Fn(&str) -> Option<String>) -> Result<WrittenKeys, String> {
         let names = match cloud {
             Cloud::Azure => ["", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN"],
@@ -217,9 +218,10 @@ impl WrittenKeys {
         WrittenKeys { id, secret, token }.complete(cloud, names)
     }
 
-    /// The error names what is missing, by the `names` of id, secret and token.
+    /// Checks that the keys are complete. The error names what is missing, using the given names for the id, secret and
+    /// token.
     fn complete(self, cloud: Cloud, [id, secret, token]: [&str; 3]) -> Result<WrittenKeys, String> {
-        // They go into headers, and object_store panics at a value that a header cannot hold.
+        // These values go into HTTP headers, and object_store panics on an invalid header value.
         let is_visible = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
         match cloud {
             Cloud::S3 if self.id.is_none() || self.secret.is_none() => Err(format!("{id} and {secret}")),
@@ -262,7 +264,7 @@ fn is_label(text: &str) -> bool {
 
 fn address(setting: &str, text: &str) -> Result<Option<String>, String> {
     let Some(text) = filled(text.trim_end_matches('/')) else { return Ok(None) };
-    // object_store parses it as both for each request, and panics if it cannot.
+    // object_store parses the address as both a `Uri` and a `Url` for each request, and panics if either fails.
     let is_sound = text.parse::<Uri>().is_ok() && Url::parse(&text).is_ok() && !text.contains(['@', '?', '#']);
     if is_sound && (text.starts_with("https://") || text.starts_with("http://")) {
         return Ok(Some(text));

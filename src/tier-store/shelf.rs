@@ -1,4 +1,4 @@
-//! What a store and a folder have in common: their requests, their failures and their deadlines.
+//! The interface that object stores and shared directories have in common: requests, errors and timeouts.
 
 use std::fmt;
 use std::future::Future;
@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use ottla_base::env::Env;
 
-/// The time for a request without data.
+/// The timeout for a request that transfers no data.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
-/// The slowest transfer that is waited for.
+/// The slowest transfer rate that the timeouts allow for.
 const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
 /// The largest object, or part of one, that is read.
 const OBJECT_BYTES_MAX: u64 = 2 << 30;
@@ -20,11 +20,11 @@ const OBJECT_BYTES_MAX: u64 = 2 << 30;
 /// Why a request failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BucketError {
-    /// The bucket is there, and has no such object.
+    /// The bucket exists, but has no such object.
     NotFound,
-    /// The name is taken, perhaps by an earlier attempt whose answer was lost.
+    /// The object already exists, perhaps from an earlier attempt whose response was lost.
     Exists,
-    /// Anything else. A write may still take effect, also later.
+    /// Any other failure. A failed write may still take effect, even later.
     Failed(String),
     /// A failure that a retry may overcome. Once the retries are used up, it becomes `Failed`.
     Transient(String),
@@ -32,23 +32,24 @@ pub enum BucketError {
     TimedOut(String),
 }
 
-/// One line of a listing.
+/// One entry of a listing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct StoredObject {
-    /// The name within the folder that was listed.
+    /// The name, relative to the directory that was listed.
     pub name: String,
     pub bytes: u64,
 }
 
-/// Where objects lie: in a store or in a folder. Paths are whole, and that of a folder has no `/` at its end.
+/// A storage backend for objects: an object store or a directory. Paths are full paths, and a directory path has no
+/// trailing `/`.
 #[async_trait]
 pub(crate) trait Shelf: Send + Sync {
     async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError>;
-    /// Keeps its own deadline, since it is the first to know the size.
+    /// Reads an object or a range of it. Enforces its own timeout, because it is the first to know the size.
     async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError>;
     async fn delete(&self, path: &str) -> Result<(), BucketError>;
-    /// Shows the objects below `folder` whose names come `after` one that an earlier call has shown. Keeps its own
-    /// deadlines.
+    /// Calls `visit` for the objects below `folder` whose names sort after `after`, a name that an earlier call
+    /// visited. Enforces its own timeouts.
     async fn list(&self, folder: &str, after: Option<&str>, visit: &mut ObjectVisitor<'_>) -> Result<(), BucketError>;
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError>;
 
@@ -79,7 +80,7 @@ pub(crate) fn is_path(path: &str) -> bool {
     path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains(char::is_control))
 }
 
-/// The time that a request may take which moves so many bytes.
+/// The timeout for a request that transfers this many bytes.
 pub(crate) fn time_for(bytes: u64) -> Duration {
     TIMEOUT + Duration::from_secs(bytes.min(OBJECT_BYTES_MAX) / BYTES_PER_SECOND_MIN)
 }
@@ -93,7 +94,7 @@ pub(crate) async fn within<T>(
     env.timeout(time, request).await.unwrap_or_else(timed_out)
 }
 
-/// The bytes to read of an object of `size` bytes.
+/// The byte range to read from an object of `size` bytes.
 pub(crate) fn part_of(size: u64, range: Option<Range<u64>>) -> Result<Range<u64>, BucketError> {
     let range = range.unwrap_or(0..size);
     if range.end > size {

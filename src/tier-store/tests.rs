@@ -1,4 +1,5 @@
-//! The same promises on a folder and on a store in memory, and what only a folder can do wrong.
+//! Tests that a directory and an in-memory store give the same guarantees, and tests for failures specific to a
+//! directory.
 
 mod settings;
 mod wire;

@@ -1,7 +1,7 @@
-//! Asks a store whether it keeps old versions of objects. `object_store` has no such request.
+//! Checks whether a store keeps old versions of objects. `object_store` has no such request.
 //!
-//! Invariant: the result is false only if the store has said so. Versioning that was suspended or disabled keeps the
-//! versions that exist, and no header of a current object shows that.
+//! Invariant: the result is false only if the store has confirmed it. Suspending or disabling versioning keeps the
+//! existing versions, and no header of a current object reveals them.
 
 use hyper::Method;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
@@ -16,7 +16,7 @@ use crate::shelf::{BucketError, failed};
 /// What is needed to send a request about a bucket itself.
 pub(crate) struct VersionProbe {
     pub connections: StoreConnections,
-    /// That of the bucket or container.
+    /// The URL of the bucket or container.
     pub url: String,
     pub signer: BucketSigner,
 }
@@ -76,7 +76,7 @@ impl VersionProbe {
         let url = Url::parse_with_params(&self.url, query).map_err(failed)?;
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.method_mut() = Method::GET;
-        // A signature encodes a space in this way.
+        // Request signing encodes a space as `%20`.
         *request.uri_mut() = url.as_str().replace('+', "%20").parse().map_err(failed)?;
         match &self.signer {
             BucketSigner::S3 { credentials, region } => {

@@ -1,8 +1,8 @@
-//! Brings the manifest of a cluster that went back in time up to what its bucket holds: the newest restore point, and
-//! the packs that no restore point names.
+//! Adoption: updates the manifest of a cluster that was restored to an earlier state with what its bucket holds, namely
+//! the newest restore point and the packs that no restore point lists.
 //!
-//! Invariants: the bucket is only read. The manifest changes log by log, while the cluster may neither upload nor
-//! delete, and an interrupted adoption can be repeated.
+//! Invariants: the bucket is only read. The manifest is updated one log at a time, while the cluster may neither upload
+//! nor delete. An interrupted adoption can be repeated.
 
 mod archive;
 mod catalog;
@@ -29,7 +29,7 @@ use wanted::{AdoptionSources, WantedManifest};
 
 const TABLES_AT_ONCE: usize = 32;
 const INDEXES_AT_ONCE: usize = 8;
-/// The most partitions that the log names.
+/// The maximum number of partitions named in log messages.
 const NAMED_MAX: usize = 100;
 /// A request to the controller ends with the group of records that brings it to this size.
 const REQUEST_BYTES: usize = 512 << 10;
@@ -37,12 +37,14 @@ const REQUEST_BYTES: usize = 512 << 10;
 /// What is adopted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AdoptionScope {
-    /// All that was uploaded after the metadata offset `since`. Nothing has been produced meanwhile.
+    /// Everything that was uploaded after the metadata offset `since`. Nothing has been produced in the meantime.
     Everything { since: Offset },
-    /// Only where the records are now that the manifest already covers: the logs may have gone their own way.
+    /// Only the current locations of the records that the manifest already covers, because the local logs may have
+    /// diverged.
     OwnOffsets,
-    /// All that the packs hold, without restore points and indexes. Nothing is produced meanwhile. Unless it `extends`
-    /// the logs, it takes nothing that a local log has: packs of an earlier history may hold other records there.
+    /// Everything that the packs hold, without using restore points or indexes. Nothing is produced in the meantime.
+    /// Unless `extends` is set, no offset that a local log has is adopted, because packs from an earlier history may
+    /// hold different records there.
     Rebuild { extends: bool },
 }
 
@@ -57,7 +59,7 @@ impl AdoptionScope {
     }
 }
 
-/// Returns the time of the newest restore point, or 0 if there is none.
+/// Runs an adoption. Returns the time of the newest restore point, or 0 if there is none.
 pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis, TierError> {
     let newest = newest_point(parts).await?;
     let newer = newer_image(parts, scope, newest).await?;
@@ -90,7 +92,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     let mut wanted = WantedManifest::of(&sources);
     let in_newer =
         |id| newer.as_ref().and_then(|it| it.tier.pack(id)).is_some_and(|it| it.state == PackState::Committed);
-    // An interrupted adoption has left packs whose runs no log has yet.
+    // An interrupted adoption may have left packs whose runs are not part of any log yet.
     let is_used = |id| own.tier.pack(id).is_some_and(|it| it.live_bytes > 0 && it.live_bytes == it.bytes);
     let is_known = |id| indexed.contains(&id) || in_newer(id) || is_used(id);
     let foreign = match TierNote::FirstGeneration.get(&own).filter(|_| scope != AdoptionScope::OwnOffsets) {
@@ -124,7 +126,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
 }
 
-/// Names the offsets that no object holds, and those of a backup that stay deleted.
+/// Logs the offsets that no object holds, and the offsets in a backup that remain deleted.
 fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &[(TopicIdPartition, Range<Offset>)]) {
     let name = |id: &TopicIdPartition| {
         let topic = sources.own.topics.by_id(id.topic);
@@ -163,7 +165,7 @@ async fn newer_image(
     let own = parts.metadata.image();
     let offset = match scope {
         AdoptionScope::Everything { since } => since,
-        // The cluster's own offsets have gone on since it parted from the owner.
+        // This cluster's metadata offsets have advanced independently since it diverged from the bucket's owner.
         AdoptionScope::OwnOffsets => 0,
         AdoptionScope::Rebuild { .. } => return Ok(None),
     };
@@ -176,7 +178,7 @@ async fn newer_image(
         return Ok(None);
     }
     match parts.packs().read_restore_point(name).await {
-        // The packs alone will do, unless there are indexes.
+        // The packs alone are sufficient, unless there are indexes.
         Err(TierError::Unreadable(why)) if indexes_of(&own.tier).summaries().next().is_none() => {
             tracing::warn!(%name, why, "the latest restore point (metadata snapshot) is unreadable, so recovery will \
                 scan the objects in the bucket instead");
@@ -186,7 +188,7 @@ async fn newer_image(
     }
 }
 
-/// The packs that the indexes of `image` list. A rebuild does without those that cannot be read.
+/// The packs that the indexes of `image` list. A rebuild skips indexes that cannot be read.
 async fn indexed_packs(
     parts: &TierParts,
     image: &ClusterImage,
@@ -209,7 +211,7 @@ async fn indexed_packs(
     Ok(packs)
 }
 
-/// The runs in these packs, each of which has so many bytes. A damaged one has none.
+/// Reads the runs of the given packs, which are pairs of id and size. A damaged pack contributes no runs.
 async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<FoundRuns, TierError> {
     let count = packs.len();
     let mut found = FoundRuns::default();
@@ -228,7 +230,7 @@ async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<Fou
     Ok(found)
 }
 
-/// Has the controller apply groups of records. Each is applied whole.
+/// Submits groups of records to the controller. Each group is applied atomically.
 async fn submit(parts: &TierParts, groups: Vec<Vec<ClusterRecord>>) -> Result<(), TierError> {
     let mut groups = groups.into_iter().peekable();
     let mut count = 0;

@@ -1,7 +1,9 @@
-//! On the keeper: compares the bucket with the manifest, checks its keys, and reports the jobs that are done.
+//! The audit task of the tier maintainer. It compares the bucket with the manifest, checks the encryption keys, and
+//! reports completed jobs.
 //!
-//! Invariants: nothing is deleted because of a listing, and no deletion waits for one. A pack that the manifest does
-//! not know may be all that is left of another history's records; an erasure is not reported while one holds a match.
+//! Invariants: nothing is deleted based on a listing, and no deletion waits for one. A pack that is not in the manifest
+//! may be all that remains of the records of another history of the cluster, so an erasure is not reported while such a
+//! pack holds a match.
 
 use std::time::Duration;
 
@@ -16,11 +18,11 @@ use ottla_metadata::tier::{MISSING_PACK, PackId, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, JobKind, JobState, JobWork, awaited_by};
 use ottla_tier_format::{TierError, TierWork};
 
-/// The bucket is audited at a new claim, and then once in so many intervals of restore points.
+/// The bucket is audited after each new ownership claim, and then once per this many restore point intervals.
 const POINTS_PER_AUDIT: u32 = 288;
 /// A listing that takes less than this is repeated for each erasure.
 const QUICK_LISTING: Duration = Duration::from_secs(5);
-/// The most unknown packs that are remembered, and that an error names.
+/// The maximum number of unknown packs that are tracked, and of those named in an error message.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
 const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. To find the affected offsets, \
@@ -32,7 +34,7 @@ struct BucketListing {
     generation: i64,
     began: Instant,
     taken: Duration,
-    /// Each with its size, and the newest job for which it was searched.
+    /// The unknown packs, each with its size and the newest job for which it was searched.
     unknown: Vec<(PackId, u64, u32)>,
     missing: Option<TierError>,
 }
@@ -40,12 +42,12 @@ struct BucketListing {
 #[derive(Default)]
 pub struct Auditor {
     listing: Option<BucketListing>,
-    /// When the keys were last audited, and how that ended.
+    /// When the keys were last audited, and the result.
     keys: Option<(Instant, Result<(), TierError>)>,
 }
 
 impl Auditor {
-    /// Returns the pause before the next round.
+    /// Runs one audit round. Returns the pause before the next one.
     pub async fn round(&mut self, parts: &TierParts) -> Duration {
         let generation = parts.findings.lock().generation;
         let Some(generation) = generation else {
@@ -121,7 +123,7 @@ impl BucketListing {
             missing.retain(|id| live.binary_search(id).is_ok());
             unknown.retain(|(id, ..)| after.tier.pack(*id).is_none() && live.binary_search(&short(*id)).is_err());
         }
-        // While offsets are missing, an unknown pack may be one that was put back.
+        // While offsets are missing, an unknown pack may be one that was restored to the bucket.
         if let Some(history) =
             TierNote::FirstGeneration.get(&before).filter(|_| !missing.contains(&short(MISSING_PACK)))
         {
@@ -154,7 +156,8 @@ impl BucketListing {
         Ok(BucketListing { generation, began, taken: parts.env.now() - began, unknown, missing })
     }
 
-    /// Fails while an unknown pack may hold what the job removes: its receipt would not be true.
+    /// Fails while an unknown pack may hold records that the job removes, because the job's receipt would then be
+    /// false.
     async fn check_reach(
         &mut self,
         parts: &TierParts,
@@ -187,7 +190,7 @@ impl BucketListing {
     }
 }
 
-/// True if the last audit has left something wrapped by another root key than the current one.
+/// True if the last audit found objects that are still wrapped by a root key other than the current one.
 fn has_old_root(parts: &TierParts) -> bool {
     let current = parts.packs().keys().root().map(RootKeys::fingerprint);
     parts.tier.meters().root_keys().unwrap_or_default().keys().any(|id| Some(format!("{id:016x}")) != current)
@@ -223,7 +226,7 @@ async fn live_packs(parts: &TierParts, image: &ClusterImage) -> Result<Vec<u64>,
     Ok(live)
 }
 
-/// Half of a pack's random id, which is enough to tell it from the others.
+/// Half of a pack's random id, which is enough to distinguish it from other packs.
 fn short(id: PackId) -> u64 {
     id.0 as u64
 }

@@ -1,7 +1,7 @@
-//! What has to happen to the copy of a compacted or internal partition, which is in the tier for a restore. Pure.
+//! Decides how to update the *copy* of a compacted or internal partition, which is kept in the tier for restores. Pure.
 //!
-//! A copy grows by what is appended to its log. It does not learn of compaction, so a fresh one replaces it when it has
-//! become much larger than the log, and before the log can have lost a tombstone that the copy lacks.
+//! A copy grows as records are appended to its log, but it is not compacted. It is therefore replaced by a fresh copy
+//! when it has become much larger than the log, and before the log could lose a tombstone that the copy lacks.
 
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_metadata::LogChange;
@@ -10,10 +10,10 @@ use ottla_partitions::UploadRange;
 
 const AGE_MS_MAX: i64 = 24 * 3_600_000;
 const RUNS_MAX: usize = 512;
-/// A copy may be twice as large as its log, and this much more.
+/// A copy may grow to twice the size of its log plus this many bytes.
 const SPARE_BYTES: u64 = 1 << 20;
 
-/// A leader's log, beside its copies.
+/// A leader's log, together with its copies in the tier.
 pub struct CopiedLog<'a> {
     pub stable: UploadRange,
     pub log_end: Offset,
@@ -27,7 +27,7 @@ pub struct CopiedLog<'a> {
 /// The next step for a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TierCopyStep {
-    /// Upload from this offset on; true if the log has to be opened.
+    /// Upload from this offset on. The flag is true if the remote log has to be opened first.
     Upload(RemoteKind, Offset, bool),
     Change(RemoteKind, LogChange),
 }
@@ -57,7 +57,7 @@ impl CopiedLog<'_> {
         steps.into_iter().flatten().collect()
     }
 
-    /// False if the log has other records than those that were copied, as after an unclean election.
+    /// False if the log's records differ from those that were copied, as after an unclean election.
     fn agrees(&self, copy: &RemoteLog) -> bool {
         let own = Some((self.epoch_at)(copy.end - 1)).filter(|epoch| *epoch >= 0);
         copy.end <= self.log_end && own.zip(copy.epoch_of(copy.end - 1)).is_none_or(|(own, copied)| own == copied)

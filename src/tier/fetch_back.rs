@@ -1,4 +1,4 @@
-//! Fetches the tiers of topics with `ottla.tier.fetch.back` onto this broker's disks.
+//! Downloads the tiered data of topics with `ottla.tier.fetch.back` to this broker's disks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const PARTITIONS_AT_ONCE: usize = 4;
 const BLOCKS_AT_ONCE: usize = 4;
 const RUNS_PER_ROUND: usize = 32;
 
-/// Returns the pause before the next round.
+/// Runs one download round. Returns the pause before the next one.
 pub async fn round(parts: &TierParts) -> Duration {
     let wanted = parts.partitions.all().into_iter().filter(|partition| next_offset_to_fetch_back(partition).is_some());
     let fetches: Vec<_> = wanted.map(|partition| fetch_runs(parts, partition)).collect();
@@ -26,7 +26,7 @@ pub async fn round(parts: &TierParts) -> Duration {
     if progress.contains(&true) { Duration::ZERO } else { parts.interval() }
 }
 
-/// True if the local start has moved.
+/// Downloads the next runs of a partition. Returns true if the local log start offset has moved.
 async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
     for fetched in 0..RUNS_PER_ROUND {
         let Some(offset) = next_offset_to_fetch_back(&partition) else { return fetched > 0 };
@@ -39,7 +39,7 @@ async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
     true
 }
 
-/// Fetches the part of a run before `local_start`; false if the partition does not take it now.
+/// Downloads the part of a run before `local_start`. Returns false if the partition cannot accept it now.
 async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: Offset) -> Result<bool, TierError> {
     let id = partition.id();
     let packs = parts.packs();
@@ -58,7 +58,7 @@ async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: O
         let (index, mut batches) = block?;
         let from = from_of(index);
         batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.next_offset() > from && it.base_offset < to));
-        // The run is as old as this image. With a newer job, the partition refuses the block.
+        // The run and the jobs come from the same image. If there is a newer job, the partition rejects the block.
         let jobs = &image.orders;
         let erasures = erasures_in_tier(&image.orders, id, run.order);
         let filtered = parts.env.blocking(move || erasures.filter_all(&mut batches).map(|_| batches)).await;

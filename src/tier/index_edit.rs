@@ -1,7 +1,8 @@
-//! The next version of one index, and what it changes in the image. Pure.
+//! Builds the next version of one index, and the resulting changes to the image. Pure.
 //!
-//! Invariants: a deleted run leaves an index only when that is the first index of its span, or the span is gone. So the
-//! runs of a span follow each other without a gap, and each is subtracted from its sums once.
+//! Invariants: a deleted run is removed from an index only if that is the first index of its span, or the span no
+//! longer exists. The runs of a span therefore have no gaps, and each is subtracted from the span's totals exactly
+//! once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ use ottla_metadata::tier::{
 use ottla_metadata::{IndexCommit, SpanChange};
 use ottla_tier_format::{IndexContents, IndexedLog, IndexedPack, cut_runs};
 
-/// Packs of the image with all their live runs, which are the oldest ones of their logs there.
+/// Packs to move from the image into an index, with all their live runs. These are the oldest runs of their logs in the
+/// image.
 #[derive(Default)]
 pub struct IndexAddition {
     pub packs: BTreeSet<PackId>,
@@ -26,24 +28,24 @@ pub struct IndexEdit<'a> {
     pub contents: IndexContents,
     commit: IndexCommit,
     changes: BTreeMap<TopicIdPartition, SpanChange>,
-    /// The contents differ from the stored ones in more than the orders of their packs.
+    /// True if the contents differ from the stored version in more than the job ids of their packs.
     is_changed: bool,
-    /// The job of a pack was raised.
+    /// True if a search has raised the job id of a pack.
     has_searched: bool,
 }
 
 /// A finished edit.
 pub struct EditedIndex {
-    /// Its summary has the place of the version before.
+    /// The change to commit. Its summary still has the location of the previous version.
     pub commit: IndexCommit,
-    /// `None` if the stored version can stay, or nothing is left.
+    /// The new contents. `None` if the stored version can be kept, or if the index is now empty.
     pub contents: Option<IndexContents>,
     /// The logs whose spans now begin in a later index, with the offset at which they do.
     pub exhausted: Vec<(TopicIdPartition, Offset)>,
 }
 
 impl<'a> IndexEdit<'a> {
-    /// Begins with the `contents` of the index `number`, without the runs that have been deleted since.
+    /// Starts editing the `contents` of index `number`, dropping the runs that were deleted since it was written.
     pub fn new(manifest: &'a TierManifest, number: u32, mut contents: IndexContents) -> IndexEdit<'a> {
         let indexes = indexes_of(manifest);
         let logs = std::mem::take(&mut contents.logs);
@@ -67,7 +69,8 @@ impl<'a> IndexEdit<'a> {
         edit
     }
 
-    /// Takes runs and their packs from the image. `garbage` says since when a pack has had dead bytes.
+    /// Moves runs and their packs from the image into the index. `garbage` holds the time since which each pack has had
+    /// dead bytes.
     pub fn add(&mut self, addition: IndexAddition, garbage: &BTreeMap<PackId, WallMillis>) {
         for (id, span) in indexes_of(self.manifest).spans() {
             let log = self.contents.logs.entry(id).or_default();
@@ -94,7 +97,7 @@ impl<'a> IndexEdit<'a> {
         self.is_changed = true;
     }
 
-    /// Notes since when each pack has had dead bytes. Returns the live bytes of each that has any.
+    /// Records since when each pack has had dead bytes. Returns the live bytes of each pack that has live bytes.
     pub fn note_garbage(&mut self, now_ms: WallMillis) -> BTreeMap<PackId, u32> {
         let mut live = BTreeMap::<PackId, u32>::new();
         let mut trimmed = BTreeSet::new();
@@ -113,13 +116,13 @@ impl<'a> IndexEdit<'a> {
         live
     }
 
-    /// Records that a pack holds nothing which a job up to this one removes.
+    /// Records that a pack holds nothing that any job up to and including `job` removes.
     pub fn note_searched(&mut self, id: PackId, job: u32) {
         self.contents.packs.entry(id).and_modify(|pack| pack.order = job);
         self.has_searched = true;
     }
 
-    /// The live runs of these packs, pack after pack in their order.
+    /// The live runs of these packs, grouped by pack in the given order.
     pub fn runs_of(&self, packs: &[PackId]) -> Vec<RunGroup> {
         let ranks: BTreeMap<PackId, usize> = packs.iter().enumerate().rev().map(|(rank, id)| (*id, rank)).collect();
         let all = self.contents.logs.iter().flat_map(|(id, log)| log.runs.iter().map(|run| (*id, *run)));
@@ -129,7 +132,7 @@ impl<'a> IndexEdit<'a> {
         runs.into_iter().map(|(id, run)| ((RemoteKind::Tiered, id), vec![run])).collect()
     }
 
-    /// Puts the runs of a new pack in the place of those that end where they do.
+    /// Replaces runs with those of a new pack, matching them by end offset.
     pub fn replace(&mut self, runs: &[(TopicIdPartition, Run)]) {
         let Some((_, first)) = runs.first() else { return };
         let mut pack = IndexedPack { order: first.order, topics: 0, bytes: 0, garbage_since_ms: None };
@@ -167,14 +170,14 @@ impl<'a> IndexEdit<'a> {
         exhausted.iter().for_each(|(id, _)| _ = self.change_of(*id));
         let after = self.summary(&live);
         let jobs = self.contents.packs.values().map(|pack| pack.order);
-        // The summary has only the lowest job.
+        // The summary stores only the lowest job id.
         let has_new_jobs = self.has_searched && jobs.clone().min() != jobs.max();
         let is_changed = self.is_changed || !self.commit.dead.is_empty() || has_new_jobs;
         let commit = IndexCommit { after, spans: self.changes.into_values().collect(), ..self.commit };
         EditedIndex { commit, contents: (is_changed && after.is_some()).then_some(self.contents), exhausted }
     }
 
-    /// `None` if no pack is left.
+    /// The summary of the edited index; `None` if no pack is left.
     fn summary(&self, live: &BTreeMap<PackId, u32>) -> Option<IndexSummary> {
         let IndexContents { logs, packs } = &self.contents;
         let plain = logs.iter().filter(|(_, log)| log.runs.iter().any(is_plain));
@@ -207,8 +210,8 @@ impl<'a> IndexEdit<'a> {
 }
 
 impl IndexAddition {
-    /// At least `count` of the oldest runs, if there are so many, mostly of the logs that have the most. The error has
-    /// the packs that are in the way, because they also hold runs of copies.
+    /// Chooses at least `count` of the oldest runs, if there are that many, preferring the logs with the most runs. The
+    /// error holds the packs that block the move because they also contain runs of copies.
     pub fn choose(manifest: &TierManifest, count: usize) -> Result<IndexAddition, BTreeSet<PackId>> {
         let mut tiered = Vec::new();
         let mut of_copies = BTreeSet::new();
@@ -219,7 +222,8 @@ impl IndexAddition {
             }
         }
         tiered.sort_by_key(|(_, runs)| std::cmp::Reverse(runs.len()));
-        // For each pack, how many runs each of its logs has up to the last one in it.
+        // For each pack and each of its logs, the number of that log's runs up to and including the last one in the
+        // pack.
         let mut prefixes: BTreeMap<PackId, Vec<(usize, usize)>> = BTreeMap::new();
         for (log, (_, runs)) in tiered.iter().enumerate() {
             let ends = (1..=runs.len()).filter(|end| runs.get(*end).is_none_or(|next| next.pack != runs[end - 1].pack));

@@ -1,7 +1,8 @@
-//! Moves the oldest runs from the image into indexes, and does for the runs there what is done for those in the image:
-//! retention, reclaiming, encryption and erasure (decision 36).
+//! Moves the oldest runs from the image into indexes. Indexed runs get the same maintenance as those in the image:
+//! retention, space reclamation, encryption and erasure (decision 36).
 //!
-//! Invariants: an index is read only if the image shows that something is due in it. One visit is one commit.
+//! Invariants: an index is read only if the image shows that work is due in it. Each visit to an index results in one
+//! commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,24 +26,25 @@ use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention};
 use ottla_metadata::{ClusterImage, LogChange, ManifestChange, ResourceKind, TierChange};
 use ottla_tier_format::{IndexContents, PACK_BYTES, PackWriter, RunQuery, TierError};
 
-/// Runs are moved once the image has one part in this many more than it should.
+/// Runs are moved once the image exceeds its target run count by 1/`EXCESS_SHARE`.
 const EXCESS_SHARE: usize = 4;
-/// An index is full at so many times the runs that the image keeps, or at four for each log.
+/// An index is full at this multiple of the runs that the image keeps, or at four runs per log if that is more.
 const INDEX_FACTOR: usize = 8;
-/// With more runs than this in the image, the upgrade that allows indexes is overdue.
+/// With more runs than this in the image, finalizing the upgrade that enables indexes is overdue.
 const UNINDEXED_RUNS_MAX: usize = 1_000_000;
-/// With more dead packs than this in the image, no index gives up further ones until the keeper has deleted some.
+/// With more dead packs than this in the image, indexes release no further packs until the tier maintainer has deleted
+/// some.
 const DEAD_PACKS_MAX: usize = 500_000;
-/// Each visit writes the index again, so the limits of a search are multiplied for each so many runs in it.
+/// Each visit rewrites the whole index, so the search limits are scaled up by one step per this many runs in it.
 const RUNS_PER_SEARCH: usize = 16_384;
 const SEARCHES_AT_ONCE: usize = 4;
 
-/// What a broker remembers of the indexes.
+/// A broker's in-memory state about the indexes.
 #[derive(Default)]
 pub struct Indexer {
-    /// When each was last visited, and whether that has failed.
+    /// When each index was last visited, and whether that visit failed.
     visited: BTreeMap<u32, (Instant, bool)>,
-    /// A digest of the encrypted topics of which an index was found to have no plain run.
+    /// For each index, a digest of the encrypted topics for which it was found to have no plaintext runs.
     encrypted: BTreeMap<u32, u64>,
     /// Why an index cannot be read.
     unreadable: BTreeMap<u32, TierError>,
@@ -51,8 +53,8 @@ pub struct Indexer {
 }
 
 impl Indexer {
-    /// On the keeper, moves runs into the newest index if the image has too many. Returns whether it has, and the packs
-    /// that have to be rewritten first.
+    /// On the tier maintainer, moves runs into the newest index if the image has too many. Returns whether any were
+    /// moved, and the packs that must be rewritten first.
     pub async fn fill(
         &mut self,
         parts: &TierParts,
@@ -99,7 +101,7 @@ impl Indexer {
         commit(parts, &image, edit.finish(parts.env.wall_ms())).await.map(|()| (true, BTreeSet::new()))
     }
 
-    /// Visits the most urgent of this broker's indexes in which something is due. True if there was one.
+    /// Visits the most urgent of this broker's indexes that have work due. Returns true if there was one.
     pub async fn visit_next(&mut self, parts: &TierParts, rewriter: &mut Rewriter) -> Result<bool, TierError> {
         let image = parts.metadata.image();
         let indexes = indexes_of(&image.tier);
@@ -125,7 +127,7 @@ impl Indexer {
         outcome
     }
 
-    /// The index, and whether it has to be read, or merely noted as clean for the open jobs.
+    /// The next index to visit, and whether it must be read or only marked as clean for the open jobs.
     fn next_due(
         &self,
         parts: &TierParts,
@@ -161,14 +163,14 @@ impl Indexer {
                 || search.is_some_and(|search| search.concerns(it.order, it.topics, it.garbage_since_ms.is_some()))
                 || digest(&encrypted, it).is_some_and(|digest| self.encrypted.get(&number) != Some(&digest));
             let visited = self.visited.get(&number).map(|(then, _)| *then);
-            // Under a stream of jobs, those that no job waits for still get their turn.
+            // Under a continuous stream of jobs, indexes that no job is waiting for must still get their turn.
             let rank = (needs_reading, is_awaited && !is_stale, if is_awaited { it.order } else { 0 }, visited);
             ((needs_reading || is_awaited) && !has_failed).then_some((rank, (number, *it, needs_reading)))
         });
         due.min_by_key(|(rank, _)| *rank).map(|(_, found)| found)
     }
 
-    /// True if the visit has changed the index, or has found that nothing has to.
+    /// Visits one index. Returns true if the visit changed the index, or found that no change is needed.
     async fn visit(
         &mut self,
         parts: &TierParts,
@@ -225,12 +227,13 @@ impl Indexer {
     }
 }
 
-/// Retention for the runs of spans. Records that are not uploaded yet do not count towards `retention.bytes` here.
+/// Applies retention to the runs of spans. Records that are not uploaded yet do not count towards `retention.bytes`
+/// here.
 struct SpanRetention<'a> {
     parts: &'a TierParts,
     image: &'a ClusterImage,
     settings: Option<(TopicId, TopicSettings)>,
-    /// False while the bytes of a span may be too high.
+    /// False while the recorded size of a span may be too high.
     knows_bytes: bool,
 }
 
@@ -239,18 +242,18 @@ impl<'a> SpanRetention<'a> {
         SpanRetention { parts, image, settings: None, knows_bytes: !indexes_of(&image.tier).has_cut_spans() }
     }
 
-    /// Where a log should start whose span begins with `runs`, if that is later than it does.
+    /// The new start offset of a log whose span begins with `runs`, if retention advances it.
     fn new_start(&mut self, id: TopicIdPartition, runs: impl IntoIterator<Item = FirstRun>) -> Option<Offset> {
         let log = self.image.tier.tiered(id)?;
         let now_ms = self.parts.env.wall_ms();
         self.settings.take_if(|(topic, _)| *topic != id.topic);
         let (_, settings) = self.settings.get_or_insert_with(|| {
             let mut settings = self.parts.settings_of(self.image, id.topic);
-            // The log start of a mirror follows that of its source.
+            // The log start offset of a mirrored topic follows that of its source.
             let note =
                 self.image.topics.by_id(id.topic).and_then(|it| ottla_metadata::MirroredTopic::of(self.image, it));
             settings.cleanup_policy.delete &= !note.is_some_and(|note| note.is_closed());
-            // While the cluster's default is unknown, only a broker with a replica applies its own.
+            // While the cluster-wide default is unknown, only a broker that has a replica applies its own default.
             let own = self.image.topics.by_id(id.topic).map(|it| self.image.settings.of(ResourceKind::Topic, &it.name));
             let known = TieredRetention::of(self.image).apply(own.unwrap_or_default());
             if self.parts.partitions.of_topic(id.topic).is_empty() {
@@ -285,7 +288,7 @@ fn has_records_only_on_disks(parts: &TierParts, image: &ClusterImage) -> bool {
     })
 }
 
-/// Raises the starts of the logs whose spans begin in this index.
+/// Applies retention by advancing the start offsets of the logs whose spans begin in this index.
 async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContents) -> Result<(), TierError> {
     let image = parts.metadata.image();
     let mut retention = SpanRetention::new(parts, &image);
@@ -307,7 +310,7 @@ async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContent
     Ok(())
 }
 
-/// Searches the packs that a job waits for, for a while. Returns those with a match.
+/// Searches the packs that a job is waiting for, for a limited time. Returns the packs with a match.
 async fn search_packs(
     parts: &TierParts,
     image: &ClusterImage,
@@ -359,7 +362,7 @@ async fn rewrite(
     (edit, packs): (&mut IndexEdit<'_>, &[PackId]),
     tally: &mut JobTally,
 ) -> Result<(), TierError> {
-    // A pack that stays begun for too long is abandoned.
+    // A pack that stays uncommitted for too long is abandoned.
     let deadline = parts.env.now() + SEARCH_TIME_MAX.max(parts.delete_delay() / 4);
     for groups in rewriter.divide(parts, image, edit.runs_of(packs)) {
         if parts.env.now() >= deadline {
@@ -374,8 +377,8 @@ async fn rewrite(
     Ok(())
 }
 
-/// Stores the new version of an index, and has the controller replace the old one. If that fails, the keeper abandons
-/// the packs that were begun for it.
+/// Stores the new version of an index, and has the controller replace the old one. If that fails, the tier maintainer
+/// abandons the packs that were begun for it.
 async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) -> Result<(), TierError> {
     let EditedIndex { mut commit, contents, exhausted } = edited;
     for (id, offset) in exhausted {
@@ -390,7 +393,7 @@ async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) ->
         let mut pack = PackWriter::new(id);
         let run = parts.env.blocking(move || contents.encode(id)).await;
         summary.place = pack.add(vec![run])[0];
-        // It holds no records, so no job concerns it.
+        // An index holds no records, so no job applies to it.
         Shipment::begin(parts, &parts.metadata.image(), pack, &PackKeys::default()).await?.arrival(parts).await?;
     }
     parts.change_manifest(ManifestChange::Index(Box::new(commit))).await
@@ -403,7 +406,7 @@ fn encrypted_topics(parts: &TierParts, image: &ClusterImage) -> BTreeSet<TopicId
     topics.into_iter().filter(|topic| is_encrypted(parts, image, *topic)).collect()
 }
 
-/// Stands for those of the `encrypted` topics of which an index may have plain runs; `None` if there is none.
+/// A hash of those `encrypted` topics for which an index may have plaintext runs; `None` if there are none.
 fn digest(encrypted: &BTreeSet<TopicId>, summary: &IndexSummary) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     let mut suspects = encrypted.iter().filter(|it| summary.plain_topics & topic_bit(**it) != 0).peekable();

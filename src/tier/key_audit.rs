@@ -1,7 +1,7 @@
-//! Checks the keys of the tier by using them, and repairs what it can.
+//! Checks the tier's encryption keys by unwrapping them, and repairs what it can.
 //!
 //! Invariants: a key that a job has destroyed is never written again, and is deleted again if a late PUT has brought it
-//! back. A key is wrapped with a new root key only if a job says so, or every broker has that root key.
+//! back. A key is wrapped with a new root key only if a job requests it, or every broker has that root key.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use ottla_metadata::ClusterImage;
 use ottla_metadata::gate::capabilities::has_root_key_everywhere;
 use ottla_tier_format::{RootKeyUse, TierError};
 
-/// Writes the keys that the bucket has lost from this broker's memory again. Returns a failure if it has none of one.
+/// Uploads keys that are missing from the bucket again, from this broker's memory. Returns a failure if a missing key
+/// is not in memory.
 pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, TierError> {
     let keys = parts.packs().keys();
     let before = parts.metadata.image();
@@ -47,8 +48,8 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
     Ok(failure)
 }
 
-/// Opens every key and the head of every restore point, and wraps them with the current root key if that `is_requested`
-/// or safe. Publishes which root keys are needed, and fails if a key cannot be opened.
+/// Opens every key and the head of every restore point, and rewraps them with the current root key if `is_requested` is
+/// set or it is safe to do so. Publishes which root keys are needed, and fails if a key cannot be unwrapped.
 pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), TierError> {
     let packs = parts.packs();
     let image = parts.metadata.image();
@@ -103,7 +104,8 @@ async fn rewrap_key(parts: &TierParts, id: u64) -> Result<bool, TierError> {
     Ok(true)
 }
 
-/// False for a key that the keeper may be about to destroy. This broker's image alone could predate the destruction.
+/// False for a key that the tier maintainer may be about to destroy. Also checks with the controller, because this
+/// broker's image could predate the destruction.
 async fn is_still_needed(parts: &TierParts, id: u64) -> Result<bool, TierError> {
     let is_needed = |image: &ClusterImage| {
         image.tier.key(id).is_some_and(|key| {

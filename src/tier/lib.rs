@@ -5,13 +5,13 @@
 //! * `reclaimer` rewrites the broker's share of the packs, to remove deleted and erased records.
 //! * `fetch_back` downloads tiered data to the local disks when a topic's settings request it.
 //!
-//! On the maintenance broker, which the code calls the *keeper*:
+//! On the one broker that is the *tier maintainer*:
 //! * `maintainer` writes restore points and deletes objects.
 //! * `auditor` compares the bucket with the manifest, and reports completed erasure and key jobs.
 //! * `indexer` moves old runs from the manifest into index objects.
 //!
 //! Invariants:
-//! * Only the keeper deletes objects that the manifest refers to.
+//! * Only the tier maintainer deletes objects that the manifest refers to.
 //! * No task blocks an election or startup. Producers are blocked only if the cluster's metadata has reverted to an
 //!   earlier state, as after a restore.
 //! * A panic in a task is logged, and its next iteration restarts from the manifest.
@@ -67,7 +67,7 @@ pub fn start(parts: &TierParts) {
     start_task(parts, |parts, ()| Box::pin(async move { (fetch_back::round(&parts).await, ()) }));
 }
 
-/// A round of a task, which gives the pause before the next and what that remembers.
+/// One round of a task. It yields the pause before the next round, and the state to pass to it.
 type TaskRound<S> = BoxFuture<'static, (Duration, S)>;
 
 fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierParts, S) -> TaskRound<S>) {
@@ -77,7 +77,7 @@ fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierPart
     env.spawn(repeat(env.clone(), images, move |state| round(parts.clone(), state)));
 }
 
-/// Runs rounds for ever. A new job, or a change of the claim, ends a pause early.
+/// Runs rounds indefinitely. A new job, or a change of bucket ownership, ends a pause early.
 async fn repeat<S: Default + Send + 'static>(
     env: Env,
     mut images: watch::Receiver<Arc<ClusterImage>>,

@@ -1,9 +1,10 @@
-//! The keeper: the one broker that holds the claim to the bucket, writes restore points and deletes objects. It is the
-//! active broker with the lowest id.
+//! The tier maintainer: the one broker that holds the ownership claim to the bucket, writes restore points and deletes
+//! objects. It is the active broker with the lowest id.
 //!
-//! Invariants: an object is deleted only if a committed record has made it unreachable, this keeper has seen that a
-//! delay ago, no restore point of this history needs it, and the prefix is this keeper's. A job that needs an object
-//! deleted has the points deleted first. The delay is measured by this process alone, so no other clock can shorten it.
+//! Invariants: an object is deleted only if a committed record has made it unreachable, this tier maintainer saw that
+//! at least one delete delay ago, no restore point of this history needs it, and this tier maintainer owns the prefix.
+//! If a job needs an object deleted, the restore points are deleted first. The delay is measured by this process alone,
+//! so no other clock can shorten it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,17 +22,18 @@ use ottla_metadata::tier::{Pack, PackId, PackState, TierKey, TierStanding, index
 use ottla_metadata::{ClusterImage, Job, JobKind, TierChange, earlier_ids};
 use ottla_tier_format::{TierError, TierWork};
 
-/// A begun pack is abandoned after two delays, and at the earliest after this or so many rounds.
+/// An uncommitted pack is abandoned after two delete delays, but no earlier than `BEGUN_MIN` or `BEGUN_ROUNDS` rounds,
+/// whichever is shorter.
 const BEGUN_MIN: Duration = Duration::from_secs(20);
 const BEGUN_ROUNDS: u32 = 30;
-/// Longer than the deadline of any PUT: what a job waits for a pack that is not committed.
+/// How long a job waits for an uncommitted pack. This is longer than the deadline of any PUT.
 const PUT_TIME: Duration = Duration::from_secs(180);
-/// So many delays pass before an abandoned pack is deleted.
+/// The number of delete delays that pass before an abandoned pack is deleted.
 const ABANDONED_DELAYS: u32 = 6;
 const DELETIONS_PER_ROUND: usize = 2000;
 const DELETIONS_AT_ONCE: usize = 16;
 
-/// What is due in one round.
+/// The work that is due in one round.
 #[derive(Default)]
 struct MaintainerPlan {
     /// The begun packs to abandon.
@@ -41,21 +43,21 @@ struct MaintainerPlan {
     condemned: Vec<PackId>,
     /// The keys of deleted topics that no restore point needs, or that were retired.
     spent_keys: Vec<u64>,
-    /// The open jobs against which no pack is left, each with the keys that it destroys.
+    /// The open jobs for which no matching pack remains, each with the keys that it destroys.
     cleared: Vec<(u32, Vec<u64>)>,
 }
 
-/// What the keeper remembers between rounds. A new one needs none of it.
+/// The tier maintainer's state between rounds. A new tier maintainer can start without it.
 #[derive(Default)]
 pub struct TierMaintainer {
     ownership: Ownership,
     points: RestorePoints,
-    /// Since when each pack has been begun, or dead.
+    /// Since when each pack has been in the begun state, or dead.
     watched: BTreeMap<PackId, (PackState, Instant)>,
 }
 
 impl TierMaintainer {
-    /// Returns the pause before the next round.
+    /// Runs one maintenance round. Returns the pause before the next one.
     pub async fn round(&mut self, parts: &TierParts) -> Duration {
         let image = parts.metadata.image();
         let meters = parts.tier.meters();
@@ -76,10 +78,10 @@ impl TierMaintainer {
         }
     }
 
-    /// True if more is due at once.
+    /// Does the work that is due. Returns true if more work is due immediately.
     async fn keep(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<bool, TierError> {
         if TierStanding::of(image) != TierStanding::Owner {
-            // What was seen so far may be of a manifest that an adoption replaces.
+            // The state gathered so far may refer to a manifest that an adoption replaces.
             (self.points, self.watched) = Default::default();
             parts.findings.lock().generation = None;
             return self.ownership.confirm(parts).await.map(|_| true);
@@ -96,7 +98,7 @@ impl TierMaintainer {
         let generation = self.ownership.confirm(parts).await?;
         parts.findings.lock().generation = Some(generation);
         if parts.metadata.image().tier.owner.generation != image.tier.owner.generation {
-            // The plan is older than the claim.
+            // The plan predates the current claim.
             return Ok(true);
         }
         let needs = JobNeeds {
@@ -144,7 +146,7 @@ impl TierMaintainer {
             let due = match state {
                 PackState::Begun => (age >= limit(BEGUN_MIN.min(BEGUN_ROUNDS * parts.interval()).max(2 * delay)))
                     .then_some(&mut plan.overdue),
-                // Its PUT may still be on its way, or an earlier history may have gone on to commit it.
+                // Its PUT may still be in flight, or an earlier history of the cluster may have committed it later.
                 PackState::Abandoned => (age >= limit(ABANDONED_DELAYS * delay)
                     && (is_awaited || self.points.has_only_own_needs()))
                 .then_some(&mut plan.expired),
@@ -163,7 +165,7 @@ impl TierMaintainer {
         let oldest_open = open.first().map_or(u32::MAX, |job| job.id);
         let is_spent = |(id, key): &(u64, TierKey)| {
             let retired_below = image.orders.retired_below(key.topic);
-            // A broker may have made a key just before it learned that it is retired.
+            // A broker may have created a key just before it learned that the key's generation is retired.
             (key.generation < retired_below && retired_below < oldest_open && !is_given_up(image, retired_below))
                 || self.points.may_destroy(*id)
         };
@@ -172,12 +174,12 @@ impl TierMaintainer {
     }
 }
 
-/// True if the tier was not reached by this job.
+/// True if this job was never applied to the tier.
 fn is_given_up(image: &ClusterImage, job: u32) -> bool {
     image.orders.by_id(job).and_then(|state| state.tier.as_ref()).is_none_or(|report| report.is_given_up)
 }
 
-/// The keys that a job destroys once no pack is left against it.
+/// The keys that a job destroys once no matching pack remains.
 fn keys_retired_by(image: &ClusterImage, job: &Job) -> Vec<u64> {
     let earlier = if job.kind.retires() { earlier_ids(&image.topics, &job.topic_name, job.topic) } else { Vec::new() };
     let is_retired = |key: &TierKey| {
@@ -192,7 +194,7 @@ fn keys_retired_by(image: &ClusterImage, job: &Job) -> Vec<u64> {
     image.tier.keys().filter(|(_, key)| is_retired(key)).map(|(id, _)| id).collect()
 }
 
-/// Deletes packs and keys. Returns why a pack could not be deleted, which holds up nothing else.
+/// Deletes packs and keys. A failure to delete a pack blocks nothing else, and is returned as `Ok(Some(_))`.
 async fn delete(parts: &TierParts, packs: &[PackId], keys: BTreeSet<u64>) -> Result<Option<TierError>, TierError> {
     let mut deleted = Vec::new();
     let mut failure = None;

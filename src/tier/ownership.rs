@@ -1,10 +1,12 @@
-//! The keeper's claim to the prefix of its cluster in the bucket.
+//! The tier maintainer's ownership claim to its cluster's prefix in the bucket.
 //!
-//! Each keeper claims the next generation: first in the manifest, then by creating its object. Of two clusters with the
-//! same metadata, as after a cloned disk, one loses, and no longer uploads or deletes.
+//! Each tier maintainer claims the next generation, first in the manifest and then by creating its object. If two
+//! clusters have the same metadata, for example after a disk was cloned, one of them loses and stops uploading and
+//! deleting.
 //!
-//! Invariants: a cluster that went back in time writes nothing before it has adopted the newest manifest. It takes the
-//! prefix unasked only after `ottla recover` or `ottla restore`, and only if the last owner has stayed silent since.
+//! Invariants: a cluster that was restored to an earlier state writes nothing until it has adopted the newest manifest.
+//! It takes over the prefix automatically only after `ottla recover` or `ottla restore`, and only if the previous owner
+//! has been inactive since.
 
 use std::time::Duration;
 
@@ -18,29 +20,30 @@ use ottla_metadata::tier::{TierNote, TierOwner, TierStanding};
 use ottla_metadata::{ClusterImage, ManifestChange, TierChange};
 use ottla_tier_format::{RestorePointName, TierError, TierWork};
 
-/// An owner that has written no restore point for so many of its intervals, and at least for this time, has stopped.
+/// An owner is considered stopped if it has written no restore point for this many of its intervals, and for at least
+/// `SILENCE_MS_MIN`.
 const SILENT_INTERVALS: i64 = 3;
 const SILENCE_MS_MIN: i64 = 5000;
 
-/// What the keeper does about the owner that the bucket names.
+/// What the tier maintainer does next, given the owner recorded in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ClaimStep {
-    /// It is this keeper.
+    /// This tier maintainer is already the owner.
     Keep,
-    /// Create the object of the claim in the manifest.
+    /// Create the object for the claim that is recorded in the manifest.
     Create,
     /// Claim the next generation.
     Claim,
-    /// The same from another cluster, or in another bucket, because the operator says so.
+    /// Claim the next generation from another cluster, or in another bucket, because the operator requested it.
     TakeOver,
-    /// It is another cluster, or this is another bucket.
+    /// Stop writing: the owner is another cluster, or this is a different bucket.
     Stop,
 }
 
-/// What the keeper remembers of the claim.
+/// The tier maintainer's in-memory state of the ownership claim.
 #[derive(Default)]
 pub struct Ownership {
-    /// The token of its own.
+    /// The token of this tier maintainer's own claim.
     token: Option<KafkaUuid>,
     /// Since when it has seen no newer restore point than the adopted one.
     silent_since: Option<Instant>,
@@ -48,17 +51,18 @@ pub struct Ownership {
     followed: Option<Instant>,
 }
 
-/// Whether a broker's bucket is the cluster's, and the cluster's metadata is not older than the bucket.
+/// Checks that a broker's bucket is the cluster's bucket, and that the cluster's metadata is not older than the bucket.
 #[derive(Default)]
 pub struct PlaceCheck {
-    /// The token of the claim for which that was found.
+    /// The token of the claim for which the check last passed.
     checked: Option<KafkaUuid>,
 }
 
 impl Ownership {
-    /// Makes sure that this keeper owns the prefix now. Returns its generation.
+    /// Ensures that this tier maintainer currently owns the prefix. Returns its generation.
     pub async fn confirm(&mut self, parts: &TierParts) -> Result<i64, TierError> {
-        // A manifest is adopted, an earlier keeper's claim is completed, then this one's is made, completed and found.
+        // Enough steps to adopt a manifest, complete an earlier tier maintainer's claim, and then make, complete and
+        // confirm this one's claim.
         for _ in 0..6 {
             let image = parts.metadata.image();
             let found = parts.packs().owner().await?;
@@ -75,7 +79,8 @@ impl Ownership {
                 }
                 (_, ClaimStep::Keep) => {
                     if before.previous != found.1 {
-                        // Else a keeper with a wrong URL would take the claim for unfinished, and create it there too.
+                        // Otherwise, a tier maintainer with a wrong URL would consider the claim unfinished, and create
+                        // it in that bucket too.
                         let after = TierOwner { previous: found.1, ..before };
                         parts.change(TierChange::Owner { before, after }).await?;
                     }
@@ -83,7 +88,7 @@ impl Ownership {
                 }
                 (_, ClaimStep::Create) => parts.packs().claim(before.generation, before.token).await?,
                 (_, ClaimStep::Claim) if is_past_state(parts, true).await? => {
-                    // No object has this token, so the bucket has another owner from now on.
+                    // No object has this token, so from now on the cluster treats the bucket as having another owner.
                     let token = parts.env.random_uuid();
                     let after = TierOwner { token, previous: token, other: Some(found.0), ..before };
                     parts.change(TierChange::Owner { before, after }).await?;
@@ -129,7 +134,7 @@ impl Ownership {
         self.start_history(parts, before, found).await
     }
 
-    /// Claims the prefix from another owner, whose restore points then stay.
+    /// Claims the prefix from another owner, whose restore points are then kept.
     async fn start_history(
         &mut self,
         parts: &TierParts,
@@ -142,8 +147,8 @@ impl Ownership {
         Ok(())
     }
 
-    /// After the restore point of `point_ms` was adopted: takes the prefix once its writer has been silent for long
-    /// enough, and gives that up for good if it writes another.
+    /// Called after the restore point of `point_ms` was adopted. Takes over the prefix once the writer of that point
+    /// has been inactive for long enough, and gives up permanently if it writes another restore point.
     async fn claim_if_silent(
         &mut self,
         parts: &TierParts,
@@ -177,7 +182,8 @@ impl Ownership {
         )))
     }
 
-    /// Notes the other owner, and follows its rewrites so that reads keep working. Returns what to tell the operator.
+    /// Records the other owner, and follows its rewrites so that reads keep working. Returns the error to report to the
+    /// operator.
     async fn stay_read_only(
         &mut self,
         parts: &TierParts,
@@ -194,7 +200,7 @@ impl Ownership {
         if has_manifest && self.followed.is_none_or(|then| parts.env.now() >= then + pause) {
             let began = parts.env.now();
             adopt(parts, AdoptionScope::OwnOffsets).await?;
-            // Listing a large bucket takes long.
+            // Listing a large bucket is slow, so wait longer before the next time.
             self.followed = Some(parts.env.now() + 10 * (parts.env.now() - began));
         }
         Ok(TierError::Unavailable(lost(parts, before.generation, found)))
@@ -202,7 +208,8 @@ impl Ownership {
 }
 
 impl PlaceCheck {
-    /// False while the keeper has not claimed the prefix, or is about to find out that the cluster may not.
+    /// False while the tier maintainer has not claimed the prefix, or is about to find out that the cluster may not
+    /// claim it.
     pub async fn allows_writes(&mut self, parts: &TierParts) -> Result<bool, TierError> {
         let claim = parts.metadata.image().tier.owner;
         if let Some(other) = claim.other {
@@ -217,7 +224,7 @@ impl PlaceCheck {
     }
 }
 
-/// Adopts the newest manifest, or rebuilds it, and lets the tiered topics take records again.
+/// Adopts the newest manifest, or rebuilds it, and allows writes to tiered topics again.
 async fn catch_up(parts: &TierParts, image: &ClusterImage, found: i64) -> Result<(), TierError> {
     let before = image.tier.owner;
     let standing = TierStanding::of(image);
@@ -226,10 +233,10 @@ async fn catch_up(parts: &TierParts, image: &ClusterImage, found: i64) -> Result
         _ => AdoptionScope::Rebuild { extends: standing == TierStanding::Rebuilding(true) },
     };
     let point_ms = if found > 0 { adopt(parts, scope).await? } else { 0 };
-    // The manifest is newer than that point now, so following the owner must not go back to it.
+    // The manifest is now newer than that restore point, so following the owner must not revert to it.
     let noted_ms = TierNote::PointMs.get(image).unwrap_or(0).max(point_ms);
     parts.change_manifest(ManifestChange::Notes(vec![(TierNote::PointMs, noted_ms)])).await?;
-    // After another rebuild, a claim that is still this cluster's is renewed next.
+    // After any other kind of rebuild, the next step renews the claim if it is still this cluster's.
     let standing = if scope.extends() { TierStanding::Adopted(point_ms) } else { TierStanding::ReadOnly };
     let after = TierOwner { other: Some(found), ..before };
     parts.change_manifest(ManifestChange::Standing { before, after, standing }).await
@@ -244,8 +251,9 @@ pub async fn newest_point(parts: &TierParts) -> Result<Option<(RestorePointName,
     }
 }
 
-/// True if the bucket has a restore point of this claim from a later time than this cluster's metadata: this cluster
-/// was copied from one that went on, and that may still be running. Without `syncs`, this broker may just be behind.
+/// True if the bucket has a restore point of this claim that is newer than this cluster's metadata. That means this
+/// cluster was copied from one that kept running, and may still be running. If `syncs` is false, this broker may simply
+/// be lagging.
 async fn is_past_state(parts: &TierParts, syncs: bool) -> Result<bool, TierError> {
     let Some((name, written_ms)) = newest_point(parts).await? else { return Ok(false) };
     let is_later = || {
@@ -259,14 +267,14 @@ async fn is_past_state(parts: &TierParts, syncs: bool) -> Result<bool, TierError
     Ok(is_later())
 }
 
-/// Fails unless this broker's bucket has the claim of the manifest, and so is the place that the other brokers use.
-/// False while the keeper has not claimed it yet.
+/// Fails unless this broker's bucket contains the manifest's claim, which shows that it is the bucket that the other
+/// brokers use. Returns false while the tier maintainer has not claimed it yet.
 async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierError> {
     let (generation, token) = parts.packs().owner().await?;
     if generation > 0 && token == claim.token {
         return Ok(true);
     }
-    // A new claim of the keeper is on its way to the bucket, or to this broker.
+    // A new claim by the tier maintainer has not yet reached the bucket, or this broker.
     if token == claim.previous || generation > claim.generation {
         return Ok(false);
     }

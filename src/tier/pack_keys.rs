@@ -1,6 +1,6 @@
-//! The keys with which new runs are encrypted: one for each topic and generation, which all brokers share.
+//! The keys that encrypt new runs. There is one for each topic and generation, shared by all brokers.
 //!
-//! Invariant: a run of an encrypted topic is never written plain. Without its key it is not written.
+//! Invariant: a run of an encrypted topic is never written in plaintext. If its key is unavailable, it is not written.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -15,16 +15,16 @@ use ottla_tier_format::TierError;
 /// The keys that one task writes with.
 #[derive(Default)]
 pub struct PackKeys {
-    /// The newest job when `made` was emptied.
+    /// The id of the newest job when `made` was last cleared.
     order: u32,
     /// Keys that this task has put into the bucket, and that the manifest does not have yet.
     made: BTreeMap<TierKey, DataKey>,
-    /// Those of the manifest.
+    /// The keys that the manifest lists.
     known: BTreeMap<TierKey, u64>,
 }
 
 impl PackKeys {
-    /// Takes the image from which the next packs are made.
+    /// Updates the keys to match the image from which the next packs are built.
     pub async fn follow(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<(), TierError> {
         if self.order != image.orders.latest() {
             let mut new = image.orders.iter().rev().take_while(|state| state.order.id > self.order);
@@ -40,7 +40,8 @@ impl PackKeys {
         Ok(())
     }
 
-    /// The key for new runs of a topic; `None` if they are plain. What `was_encrypted` stays so.
+    /// The key for new runs of a topic; `None` if they are not encrypted. If `was_encrypted` is set, the data stays
+    /// encrypted.
     pub async fn of(
         &mut self,
         parts: &TierParts,
@@ -62,7 +63,7 @@ impl PackKeys {
         }))
     }
 
-    /// The keys that the manifest has to learn of.
+    /// The new keys that must be added to the manifest.
     pub fn made(&self) -> Vec<(u64, TierKey)> {
         self.made.iter().map(|(name, key)| (key.id(), *name)).collect()
     }

@@ -1,8 +1,10 @@
-//! Every broker's share of the rewriting: it searches packs for erased records, and moves the live runs out of those
-//! that must go, so that the keeper can delete them. The keeper's also merges small runs and fills the indexes.
+//! Runs each broker's share of pack rewriting. It searches packs for erased records, and moves the live runs out of
+//! packs that must be deleted, so that the tier maintainer can delete them. On the tier maintainer, it also merges
+//! small runs and fills the indexes.
 //!
-//! Invariants: the packs that the oldest job waits for come first, and every step is recorded when it is done, so
-//! neither new jobs nor failures starve a job. Two brokers may do the same work; the controller takes one result.
+//! Invariants: the packs that the oldest job is waiting for come first, and every step is recorded when it completes,
+//! so neither new jobs nor failures can starve a job. Two brokers may do the same work; the controller accepts only one
+//! result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,15 +26,16 @@ use ottla_metadata::tier::{Pack, PackId, PackState, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ManifestChange};
 use ottla_tier_format::{TierError, TierWork};
 
-/// So many delays pass before a pack is rewritten because half of it is dead.
+/// The number of delete delays that pass before a half-dead pack is rewritten.
 const HALF_DEAD_DELAYS: u32 = 6;
-/// A round starts no further search after this time, or with so many packs to rewrite.
+/// A round starts no further search after this time, or once it has `MATCHES_MAX` packs to rewrite.
 pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 pub const MATCHES_MAX: usize = 8;
-/// A restart can exceed a shorter `ottla.reclaim.delay.max.ms`, which is no reason for an alert.
+/// The minimum age at which deleted records are reported as overdue. A restart can exceed a shorter
+/// `ottla.reclaim.delay.max.ms`, which should not raise an alert.
 const OVERDUE_MIN: Duration = Duration::from_secs(3600);
 
-/// What a broker remembers between rounds. A new one needs none of it.
+/// A broker's reclamation state between rounds. A restarted broker can start without it.
 #[derive(Default)]
 pub struct Reclaimer {
     place: PlaceCheck,
@@ -40,8 +43,8 @@ pub struct Reclaimer {
     indexer: Indexer,
     /// Since when each pack in the image has had dead bytes; `None` before the first round.
     garbage: Option<BTreeMap<PackId, WallMillis>>,
-    /// Packs that are emptied for another reason: they hold plain runs of an encrypted topic, or keep runs out of an
-    /// index.
+    /// Packs that are rewritten for another reason: they hold plaintext runs of an encrypted topic, or prevent runs
+    /// from moving into an index.
     unwanted: BTreeSet<PackId>,
     /// When small runs and lost keys were last looked for.
     surveyed: Option<Instant>,
@@ -51,7 +54,7 @@ pub struct Reclaimer {
 }
 
 impl Reclaimer {
-    /// Returns the pause before the next round.
+    /// Runs one reclamation round. Returns the pause before the next one.
     pub async fn round(&mut self, parts: &TierParts) -> Duration {
         let image = parts.metadata.image();
         if !parts.is_registered(&image) || image.tier.owner.other.is_some() {
@@ -67,7 +70,7 @@ impl Reclaimer {
         if has_more { Duration::ZERO } else { parts.pause(&image) }
     }
 
-    /// True if it has made progress, so that more may be due at once.
+    /// Returns true if it made progress, in which case more work may be due immediately.
     async fn reclaim(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<bool, TierError> {
         self.watch(parts, image);
         if image.tier.owner.generation == 0 || !self.place.allows_writes(parts).await? {
@@ -92,7 +95,7 @@ impl Reclaimer {
         Ok(searched? | rewritten? | visited? | has_filled)
     }
 
-    /// An error once deleted records have stayed in the bucket for longer than was promised.
+    /// Returns an error once deleted records have stayed in the bucket for longer than the configured limit.
     fn overdue(&self, parts: &TierParts, image: &ClusterImage) -> Option<TierError> {
         let in_indexes = indexes_of(&image.tier).summaries().filter_map(|(_, summary)| summary.garbage_since_ms);
         let in_image = self.garbage.iter().flatten().map(|(_, since_ms)| *since_ms);
@@ -106,7 +109,7 @@ impl Reclaimer {
         })
     }
 
-    /// Notes the packs that have got dead bytes.
+    /// Records which packs have dead bytes, and since when.
     fn watch(&mut self, parts: &TierParts, image: &ClusterImage) {
         let now_ms = parts.env.wall_ms();
         let noted_ms = TierNote::GarbageSinceMs.get(image).map_or(now_ms, |since_ms| since_ms.min(now_ms));
@@ -122,7 +125,8 @@ impl Reclaimer {
         self.garbage = Some(garbage);
     }
 
-    /// Searches this broker's share of the packs that a job waits for. Dead ones are the keeper's.
+    /// Searches this broker's share of the packs that a job is waiting for. Dead packs are searched by the tier
+    /// maintainer.
     async fn search(
         &mut self,
         parts: &TierParts,
@@ -206,7 +210,7 @@ impl Reclaimer {
         groups
     }
 
-    /// Rewrites the first of `groups`, a few packs of them. True if a run was replaced.
+    /// Rewrites as many of the first `groups` as fit into a few packs. Returns true if a run was replaced.
     async fn rewrite(
         &mut self,
         parts: &TierParts,

@@ -1,7 +1,8 @@
-//! The restore points that the keeper writes and keeps, and the objects that they protect from deletion.
+//! The restore points that the tier maintainer writes and retains, and the objects that they protect from deletion.
 //!
-//! Invariants: a point of another history is never deleted. A dead pack never lives again, so one that is dead in the
-//! oldest point of this history is needed by none of its points. A point that cannot be deleted counts as kept.
+//! Invariants: a restore point of another history of the cluster is never deleted. A dead pack never becomes live
+//! again, so a pack that is dead in the oldest restore point of this history is not needed by any of its restore
+//! points. A restore point that cannot be deleted is treated as retained.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +20,12 @@ use ottla_metadata::{
 };
 use ottla_tier_format::{RestorePoint, RestorePointName, TierError};
 
-/// Besides the newest few, the first point of each of so many parts of the retention is kept.
+/// The retention period is divided into this many intervals. The first restore point of each is kept, in addition to
+/// the newest few.
 const KEPT_PARTS: i64 = 12;
 const NEWEST_KEPT: usize = 3;
-/// Points are deleted oldest first. If a retention policy of the bucket protects these many, it protects the rest.
+/// Pruning stops after this many failed deletions. Restore points are deleted oldest first, so if a bucket retention
+/// policy protects these, it also protects the rest.
 const FAILED_DELETIONS_MAX: usize = 3;
 
 /// What a restore point does not need.
@@ -33,23 +36,24 @@ struct Unneeded {
     keys: BTreeSet<u64>,
 }
 
-/// The points in the bucket, as of the last one that this keeper has written.
+/// The restore points in the bucket, as of the last one that this tier maintainer wrote.
 #[derive(Default)]
 pub struct RestorePoints {
     written_ms: BTreeMap<RestorePointName, WallMillis>,
-    /// Of this history's points, as far as it is known. That of the oldest is.
+    /// What this history's restore points do not need, as far as it is known. It is always known for the oldest one.
     unneeded: BTreeMap<RestorePointName, Unneeded>,
-    /// When the newest was written, its name, and its newest job. `None` until the other fields are valid.
+    /// When the newest restore point was written, its name, and its newest job. `None` until the other fields are
+    /// valid.
     newest: Option<(Instant, RestorePointName, u32)>,
-    /// A point of another history is younger than the retention.
+    /// True if a restore point of another history is within the retention period.
     has_young_foreign: bool,
     /// The last replacement of all points.
     replacement: Option<PointReplacement>,
-    /// Why a point could not be deleted that has expired or is to be replaced.
+    /// Why an expired or replaced restore point could not be deleted.
     failure: Option<TierError>,
 }
 
-/// What jobs need deleted, and so needs every earlier point deleted first.
+/// The objects that jobs need deleted, which requires deleting every earlier restore point first.
 #[derive(Default)]
 pub struct JobNeeds {
     pub packs: BTreeSet<PackId>,
@@ -57,14 +61,14 @@ pub struct JobNeeds {
     pub jobs: BTreeSet<u32>,
 }
 
-/// A point that replaces all earlier ones. One of those that reappears, by a late PUT, is deleted again.
+/// A restore point that replaces all earlier ones. If one of those reappears through a late PUT, it is deleted again.
 struct PointReplacement {
     point: RestorePointName,
     needs: JobNeeds,
 }
 
 impl RestorePoints {
-    /// True if the newest point is too old, is of another claim, or lacks a job.
+    /// True if the newest restore point is too old, belongs to another claim, or lacks a job.
     pub fn is_due(&self, parts: &TierParts, image: &ClusterImage) -> bool {
         self.newest.is_none_or(|(then, name, job)| {
             parts.env.now() >= then + parts.restore_point_interval()
@@ -93,17 +97,18 @@ impl RestorePoints {
         self.newest.is_some() && !self.has_young_foreign
     }
 
-    /// True if no such point needs the key of a deleted topic.
+    /// True if no restore point within the retention period needs this key of a deleted topic.
     pub fn may_destroy(&self, key: u64) -> bool {
         self.oldest().is_some_and(|oldest| oldest.keys.contains(&key)) && !self.has_young_foreign
     }
 
-    /// Why the bucket keeps a point that should be gone.
+    /// Why the bucket still has a restore point that should have been deleted.
     pub fn failure(&self) -> Option<TierError> {
         self.failure.clone()
     }
 
-    /// Replaces all points by one that has none of these `needs`. False while an earlier point cannot be deleted.
+    /// Replaces all restore points with one that depends on none of `needs`. Returns false while an earlier restore
+    /// point cannot be deleted.
     pub async fn replace(&mut self, parts: &TierParts, generation: i64, needs: JobNeeds) -> Result<bool, TierError> {
         let covers =
             |it: &PointReplacement| needs.packs.is_subset(&it.needs.packs) && needs.jobs.is_subset(&it.needs.jobs);
@@ -133,7 +138,7 @@ impl RestorePoints {
         self.newest = None;
         let (written_ms, image) = announce(parts).await?;
         if image.tier.owner.generation != generation {
-            // Its name would place this point before older ones, whose packs could then be deleted.
+            // Its name would sort this restore point before older ones, whose packs could then be deleted.
             let why = "cannot write a restore point: another broker has taken over tier maintenance";
             return Err(TierError::Unavailable(why.into()));
         }
@@ -152,7 +157,7 @@ impl RestorePoints {
         Ok(())
     }
 
-    /// Deletes the points of this history before the `newest` that are not kept, as far as the bucket allows.
+    /// Deletes this history's restore points that precede `newest` and are not retained, as far as the bucket allows.
     async fn prune(
         &mut self,
         parts: &TierParts,
@@ -176,7 +181,7 @@ impl RestorePoints {
                 self.written_ms.remove(name);
                 continue;
             };
-            // A point that is only being thinned out holds up nothing.
+            // Failing to delete a restore point that is only being thinned out blocks nothing.
             if index < replaced || !is_young(*written_ms) {
                 self.failure.get_or_insert(failure);
             }
@@ -202,7 +207,7 @@ impl RestorePoints {
         self.unneeded.values().next().filter(|_| self.newest.is_some())
     }
 
-    /// A point whose head cannot be read counts as very old.
+    /// Reads the write times of the restore points in the bucket. One whose head cannot be read is treated as very old.
     async fn read_times(&mut self, parts: &TierParts) -> Result<(), TierError> {
         let listed = parts.packs().restore_points().await?;
         self.written_ms.retain(|name, _| listed.contains(name));
@@ -225,8 +230,8 @@ impl Unneeded {
     }
 }
 
-/// Notes in the metadata that a point is about to be written, so that a copy of an earlier state can tell that it is
-/// one. Returns the time and the image for the point.
+/// Records in the metadata that a restore point is about to be written, so that a cluster copied from an earlier state
+/// can detect that it is outdated. Returns the time and the image for the restore point.
 async fn announce(parts: &TierParts) -> Result<(WallMillis, Arc<ClusterImage>), TierError> {
     let image = parts.metadata.image();
     let now_ms = parts.env.wall_ms();
@@ -244,7 +249,8 @@ async fn announce(parts: &TierParts) -> Result<(WallMillis, Arc<ClusterImage>), 
     Ok((written_ms, parts.metadata.image()))
 }
 
-/// `image` as it may be stored. Without a root key a point is not encrypted, so passwords are left out.
+/// Returns `image` in the form in which it may be stored. Without a root key, a restore point is not encrypted, so
+/// passwords are left out.
 fn storable(parts: &TierParts, image: &ClusterImage) -> Result<ClusterImage, TierError> {
     if parts.packs().keys().root().is_some() {
         return Ok(image.clone());
@@ -267,7 +273,7 @@ fn storable(parts: &TierParts, image: &ClusterImage) -> Result<ClusterImage, Tie
     Ok(ClusterImage { index: image.index, ..image.replay(&records) })
 }
 
-/// Those of the `older` points, which ascend, that stay.
+/// The restore points to retain among `older`, which is in ascending order.
 fn kept_points(
     older: &[(RestorePointName, WallMillis)],
     now_ms: WallMillis,

@@ -1,6 +1,6 @@
-//! Which of the runs in the image are rewritten. Pure.
+//! Selects the runs in the image that should be rewritten. Pure.
 //!
-//! Each function walks all of them, and is called once in a round.
+//! Each function iterates over all runs, and is called once per round.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::{MISSING_PACK, PackId, RemoteId, RemoteKind, Run, TierManifest};
 use ottla_tier_format::{BLOCK_BYTES, RunLimits};
 
-/// Runs below a block are merged once there are so many in a row: those of a day, if each took an hour.
+/// Runs smaller than a block are merged once there are this many in a row: a day's worth, at one run per hour.
 const MERGED_RUNS_MIN: usize = 24;
 const MERGED_BYTES_MAX: u64 = 16 << 20;
 
-/// Consecutive runs of one log and epoch that become one.
+/// Consecutive runs of one log and epoch that are rewritten as a single run.
 pub type RunGroup = (RemoteId, Vec<Run>);
 
 /// True if a run has records that are not encrypted.
@@ -23,7 +23,8 @@ pub fn is_plain(run: &Run) -> bool {
     run.key == 0 && run.pack != MISSING_PACK
 }
 
-/// The packs with plain runs of encrypted topics, and, while there are any, those whose dead bytes may be such runs.
+/// The packs with plaintext runs of encrypted topics and, while there are any, the packs whose dead bytes may be such
+/// runs.
 pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
     let mut packs = BTreeSet::new();
     let mut topics = BTreeSet::new();
@@ -38,14 +39,16 @@ pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId
     packs.into_iter().chain(hiding.map(|(id, _)| id)).collect()
 }
 
-/// The live packs that hold deleted records: in a dead run, or, if that can be trimmed, at the start of a live one.
+/// The live packs that hold deleted records, either in a dead run or, if trimming is supported, at the start of a live
+/// run.
 pub fn packs_with_garbage(image: &ClusterImage) -> BTreeSet<PackId> {
     let partly_dead = image.tier.packs().filter(|(_, pack)| (1..pack.bytes).contains(&pack.live_bytes));
     let firsts = image.tier.logs().filter_map(|(_, log)| log.runs.first().filter(|first| first.from < log.start));
     partly_dead.map(|(id, _)| id).chain(firsts.filter(|_| has_indexes(image)).map(|first| first.pack)).collect()
 }
 
-/// Runs of one class expire within a factor of two of each other.
+/// The lifetime class of a topic. The retention times of runs in the same class are within a factor of two of each
+/// other.
 pub fn lifetime_class(settings: &TopicSettings) -> u32 {
     u64::try_from(settings.retention_ms).map_or(64, u64::leading_zeros)
 }
@@ -57,19 +60,20 @@ pub fn runs_of(manifest: &TierManifest, packs: &BTreeSet<PackId>) -> Vec<RunGrou
     runs.filter(|(_, run)| packs.contains(&run.pack)).map(|(id, run)| (id, vec![*run])).collect()
 }
 
-/// Retention deletes whole runs, so one is at most a segment, and an eighth of what its topic keeps.
+/// The limits for a topic's runs. Retention deletes whole runs, so a run is at most one segment, and at most an eighth
+/// of what the topic retains.
 pub fn run_limits(settings: &TopicSettings) -> RunLimits {
     let by_retention = u64::try_from(settings.retention_bytes).map_or(u64::MAX, |bytes| (bytes / 8).max(1 << 20));
     let span_ms = if settings.retention_ms < 0 { i64::MAX } else { (settings.retention_ms / 8).max(1000) };
     RunLimits { bytes: by_retention.min(settings.tiered_segment_bytes()), span_ms }
 }
 
-/// The rows of small runs in tiered logs that are worth merging.
+/// The sequences of small runs in tiered logs that are worth merging.
 pub fn small_runs(manifest: &TierManifest, mut limits_of: impl FnMut(TopicId) -> RunLimits) -> Vec<RunGroup> {
     let is_small = |run: &Run| (run.length as usize) < BLOCK_BYTES;
     let mut groups: Vec<RunGroup> = Vec::new();
     for (id, log) in manifest.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered) {
-        // A first run that is partly deleted will soon die, and must not keep its deleted records alive.
+        // A partly deleted first run will soon be dead, and merging it would keep its deleted records alive.
         let whole = &log.runs[log.runs.partition_point(|run| run.from < log.start)..];
         let rows =
             whole.chunk_by(|earlier, later| is_small(earlier) && is_small(later) && earlier.epoch == later.epoch);
@@ -77,7 +81,8 @@ pub fn small_runs(manifest: &TierManifest, mut limits_of: impl FnMut(TopicId) ->
             let limits = limits_of(id.1.topic).for_log(log.bytes);
             let bytes_max = MERGED_BYTES_MAX.min(log.bytes / 8).min(limits.bytes);
             let mut bytes = u64::MAX;
-            // A run has only its newest time, so a group begins at that of the run before it.
+            // A run stores only its newest timestamp, so a group's time range starts at the timestamp of the preceding
+            // run.
             let time_before =
                 |run: &Run| log.runs[..log.index_of(run.from)].last().map_or(i64::MIN, |it| it.max_timestamp);
             for run in row {

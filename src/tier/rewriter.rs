@@ -1,7 +1,8 @@
-//! Writes runs into new packs: without erased and deleted records, with the key that their topic has now, and merged.
+//! Rewrites runs into new packs. It drops erased and deleted records, encrypts with the topic's current key, and merges
+//! runs.
 //!
-//! Invariants: a new run stands for the offsets of those that it replaces, from the start of the log on. A run that
-//! cannot be read holds up no other.
+//! Invariants: a new run covers the offsets of the runs that it replaces, from the log start offset on. A run that
+//! cannot be read does not block other runs.
 
 use std::collections::BTreeMap;
 
@@ -24,19 +25,21 @@ use ottla_tier_format::{PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, W
 const PACKS_PER_ROUND: usize = 8;
 const GROUPS_PER_PACK: usize = 5000;
 const GROUPS_AT_ONCE: usize = 16;
-/// After so many failed reads in a row, the bucket counts as unavailable.
+/// After this many consecutive failed reads, the bucket is considered unavailable.
 const FAILURES_MAX: usize = 4;
 
-/// One request for neighbouring runs, with its position in their pack. It is sent when the first of them is needed.
+/// A single request for adjacent runs, with its start position in their pack. It is sent when the first of the runs is
+/// needed.
 type CoalescedRead<'a> = (u32, Shared<BoxFuture<'a, Result<Bytes, TierError>>>);
 
-/// What a broker remembers of its rewrites.
+/// A broker's in-memory state for rewrites.
 #[derive(Default)]
 pub struct Rewriter {
     pub keys: PackKeys,
-    /// The runs that could not be read, by pack and position, and why. They are left out until this is emptied.
+    /// The runs that could not be read, by pack and position, with the error. They are skipped until this map is
+    /// cleared.
     pub unreadable: BTreeMap<(PackId, u32), TierError>,
-    /// The last failure that has left a run out for now.
+    /// The latest failure that caused a run to be skipped temporarily.
     pub skipped: Option<TierError>,
 }
 
@@ -126,7 +129,7 @@ impl Rewriter {
     }
 }
 
-/// How many of the first `groups` fit into so many packs. One always does.
+/// How many of the first `groups` fit into `packs` packs. The first group always fits.
 fn fitting(groups: &[RunGroup], packs: usize) -> usize {
     let mut bytes = 0;
     let fits = groups.iter().take(packs * GROUPS_PER_PACK).take_while(|(_, runs)| {
@@ -152,7 +155,7 @@ fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<Coa
     reads
 }
 
-/// Reads `runs` and writes them as one, unless there was no key to plan that with.
+/// Reads `runs` and rewrites them as one run. Fails if `plan` is an error because the key was unavailable.
 async fn copy(
     parts: &TierParts,
     image: &ClusterImage,

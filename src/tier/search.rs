@@ -1,7 +1,7 @@
-//! Finds out whether a pack holds anything that an open job removes, in a live run or in a dead one.
+//! Determines whether a pack holds anything that an open job removes, in either a live or a dead run.
 //!
-//! Invariants: a pack counts as clean only if its table shows that no job concerns it, or every run that one concerns
-//! was read. A job also covers the deleted topics that had its topic's name.
+//! Invariants: a pack is considered clean only if its table shows that no job applies to it, or if every run to which a
+//! job applies was read. A job also covers deleted topics that had the same name as its topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use ottla_metadata::{ClusterImage, Job, deleted_names, earlier_ids};
 use ottla_records::{Erasure, Erasures};
 use ottla_tier_format::{TierError, read_unless_damaged};
 
-/// Runs are read together if no more than this lies between them, up to the second size.
+/// Runs are read with one request if the gap between them is at most `GAP_BYTES_MAX`, up to a total of
+/// `READ_BYTES_MAX`.
 const GAP_BYTES_MAX: u32 = 256 << 10;
 const READ_BYTES_MAX: u32 = 8 << 20;
 const READS_AT_ONCE: usize = 4;
-/// What an older release calls every deleted topic.
+/// The name that an older release records for every deleted topic.
 const UNKNOWN_NAME: &str = "deleted";
 
 /// A run of a pack, and what is removed from it.
@@ -27,11 +28,11 @@ type SuspectRun = (TopicIdPartition, Run, Erasures);
 
 /// The open jobs that remove records, as of one image.
 pub struct PackSearch {
-    /// Each with the earlier ids of its topic's name.
+    /// The jobs, each with the ids of earlier topics that had the same name as its topic.
     orders: Vec<(Arc<Job>, Vec<TopicId>)>,
     /// The topics whose names are known, deleted or not.
     named: BTreeSet<TopicId>,
-    /// A pack without a match holds nothing that a job up to this one removes.
+    /// The id of the newest job. A pack without a match holds nothing that any job up to this one removes.
     pub latest: u32,
 }
 
@@ -41,7 +42,7 @@ pub fn removes_records(job: &Job) -> bool {
 }
 
 impl PackSearch {
-    /// `None` without such a job.
+    /// Returns `None` if no open job removes records.
     pub fn of(image: &ClusterImage) -> Option<PackSearch> {
         PackSearch::for_jobs(image, image.orders.open_in_tier().map(|state| &state.order))
     }
@@ -56,22 +57,24 @@ impl PackSearch {
         })
     }
 
-    /// True if a job waits for a pack, or an index, that is clean up to `order`.
+    /// True if a job is waiting for a pack or index that is clean up to `job`.
     pub fn waits_for(&self, job: u32) -> bool {
         self.orders.last().is_some_and(|(newest, _)| job < newest.id)
     }
 
-    /// False if such a pack or index, of the topics in `topics`, is clean without a look at it.
+    /// False if a pack or index that is clean up to `job`, and holds the topics in `topics`, is known to be clean
+    /// without reading it.
     pub fn concerns(&self, job: u32, topics: u64, has_garbage: bool) -> bool {
         self.later(job).any(|(it, _)| has_garbage || topics & topic_bit(it.topic) != 0)
     }
 
-    /// The ids of the jobs that wait for such a pack, and name one of the topics in `topics`.
+    /// The ids of the jobs that are waiting for a pack that is clean up to `job`, and that name one of the topics in
+    /// `topics`.
     pub fn jobs_for(&self, job: u32, topics: u64) -> impl Iterator<Item = u32> {
         self.later(job).filter(move |(it, _)| topics & topic_bit(it.topic) != 0).map(|(it, _)| it.id)
     }
 
-    /// True if the pack, which has so many `bytes` of runs, must be deleted. So must one that cannot be read.
+    /// True if the pack, whose runs take `bytes`, must be deleted. A pack that cannot be read must be deleted too.
     pub async fn has_match(
         &self,
         parts: &TierParts,
@@ -85,7 +88,7 @@ impl PackSearch {
         }
     }
 
-    /// True if a run in the `table` of a pack, which is clean up to `order`, holds what a job removes.
+    /// True if a run in the `table` of a pack that is clean up to `job` holds something that a job removes.
     pub async fn search(
         &self,
         parts: &TierParts,
@@ -111,7 +114,7 @@ impl PackSearch {
         self.orders.iter().filter(move |(it, _)| it.id > job)
     }
 
-    /// What the jobs after `order` remove from a run; `None` if the whole run must go, because its key is retired.
+    /// What the jobs after `job` remove from a run; `None` if the whole run must be removed because its key is retired.
     fn erasures(&self, id: TopicIdPartition, run: &Run, job: u32) -> Option<Erasures> {
         let mut erasures = Vec::new();
         for (it, earlier) in self.later(job) {
@@ -120,7 +123,8 @@ impl PackSearch {
                 return None;
             }
             if it.topic == id.topic {
-                // A copy that has diverged from its log has records of earlier epochs beyond the end.
+                // A copy that has diverged from its log may have records of earlier epochs beyond the erasure's end
+                // offset.
                 erasures.extend(it.erasure(id.partition).filter(|it| run.from < it.end || run.epoch < it.epoch));
             } else if it.kind.erases() && (is_named || !(id.topic.is_zero() || self.named.contains(&id.topic))) {
                 let job = it.id;
@@ -133,7 +137,8 @@ impl PackSearch {
     }
 }
 
-/// Splits the runs of one pack into those that one request reads. Only ascending ones are joined.
+/// Splits the runs of one pack into groups that are each read with one request. Only runs in ascending position are
+/// grouped.
 pub fn neighbours<T>(mut runs: &[T], run_of: fn(&T) -> &Run) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let start = run_of(runs.first()?).position;
@@ -157,7 +162,7 @@ async fn search_runs(parts: &TierParts, runs: &[SuspectRun]) -> Result<bool, Tie
     for (id, run, erasures) in runs {
         let at = (run.position - first.position) as usize;
         let blocks = match parts.packs().open(*id, run, stored.slice(at..at + run.length as usize)).await {
-            // Its key is destroyed.
+            // The run's key was destroyed.
             Err(TierError::Missing(_)) if parts.metadata.image().tier.key(run.key).is_none() => continue,
             opened => opened?.1,
         };

@@ -1,6 +1,6 @@
-//! The way of a pack into the bucket: begun in the manifest, then its PUT, then committed.
+//! The upload protocol for a pack: it is recorded as begun in the manifest, then uploaded with a PUT, then committed.
 //!
-//! Invariant: no object is written that the manifest has not heard of first.
+//! Invariant: no object is written before it is recorded in the manifest.
 
 use tokio::task::JoinHandle;
 
@@ -19,7 +19,7 @@ pub struct Shipment {
 }
 
 impl Shipment {
-    /// Begins a pack that was made from `image`, and starts its PUT.
+    /// Records a pack that was built from `image` as begun, and starts its PUT.
     pub async fn begin(
         parts: &TierParts,
         image: &ClusterImage,
@@ -33,22 +33,23 @@ impl Shipment {
         Ok(Shipment { pack, bytes, put: parts.env.spawn(async move { packs.put(writer).await }) })
     }
 
-    /// Waits for the PUT. The pack stays begun, unless that fails.
+    /// Waits for the PUT. The pack remains in the begun state, unless the PUT fails.
     pub async fn arrival(self, parts: &TierParts) -> Result<(), TierError> {
         let Err(failure) = self.put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string())))
         else {
             return Ok(());
         };
-        // If this fails too, the keeper abandons the pack later.
+        // If this fails too, the tier maintainer abandons the pack later.
         let abandoned = parts.change(TierChange::Abandon(vec![self.pack])).await;
         if abandoned.is_err() || parts.metadata.image().tier.pack(self.pack).is_none() {
-            // This process may have been paused for so long that its PUT arrived after the keeper's deletion.
+            // This process may have been paused for so long that its PUT arrived after the tier maintainer deleted the
+            // pack.
             let _ = parts.packs().delete(self.pack).await;
         }
         Err(failure)
     }
 
-    /// Waits for the PUT and commits the pack; for each upload and rewrite, whether it was taken.
+    /// Waits for the PUT and commits the pack. Returns whether each upload and rewrite was accepted.
     pub async fn commit(
         self,
         parts: &TierParts,
@@ -63,7 +64,7 @@ impl Shipment {
             Err(why) => why,
         };
         if why.code == ErrorCode::InvalidRequest && parts.metadata.image().tier.owner.other.is_none() {
-            // It was abandoned, perhaps so long ago that the keeper has forgotten it.
+            // The pack was abandoned, perhaps so long ago that the tier maintainer no longer tracks it.
             parts.packs().delete(pack).await?;
         }
         let _ = parts.change(TierChange::Abandon(vec![pack])).await;

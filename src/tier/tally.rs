@@ -1,4 +1,4 @@
-//! Counts what rewrites have done for the open jobs, for their receipts.
+//! Counts the records and packs that rewrites have handled for each open job, for the jobs' receipts.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,13 @@ impl JobTally {
         removed.iter().for_each(|(job, count)| self.0.entry(*job).or_default().0 += count);
     }
 
-    /// Counts a pack with a match, which was clean up to `order` and has the topics in `topics`.
+    /// Counts a pack with a match, which was clean up to `job` and holds the topics in `topics`.
     pub fn add_pack(&mut self, search: &PackSearch, job: u32, topics: u64) {
         search.jobs_for(job, topics).for_each(|job| self.0.entry(job).or_default().1 += 1);
     }
 
-    /// Gives the counts to the controller. If that fails, they count only if this broker reports the job.
+    /// Submits the counts to the controller. If that fails, they are included only if this broker later reports the
+    /// job.
     pub async fn submit(self, parts: &TierParts) {
         let counts: Vec<_> = self.0.iter().map(|(job, (records, packs))| (*job, *records, *packs)).collect();
         if !counts.is_empty() && parts.change_manifest(ManifestChange::Tally(counts)).await.is_err() {

@@ -1,4 +1,4 @@
-//! What the tasks of the tier work with, and the times that they keep.
+//! The dependencies and shared state of the tiered storage tasks, and their intervals and delays.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,15 +23,16 @@ use ottla_partitions::Partitions;
 use ottla_tier_format::{Packs, Tier, TierError, TierWork};
 
 const DEFAULT_DELETE_DELAY: Duration = Duration::from_secs(600);
-/// With a lower delay than that, restore points are kept for so many delays.
+/// If the delete delay is below the default, restore points are kept for this many delete delays by default.
 const DELAYS_PER_RETENTION: u32 = 6;
 /// The pause between rounds while a job is open.
 pub const JOB_PAUSE: Duration = Duration::from_secs(1);
 
-/// Gives the schema registry the schemas that it lacks from these batches of its topic. Returns how many there were.
+/// Imports into the schema registry the schemas that it lacks, from these batches of its topic. Returns how many were
+/// imported.
 pub type SchemaImport = Arc<dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Result<usize, String>> + Send + Sync>;
 
-/// The broker, as the tasks of its tier see it.
+/// The broker components that the tiered storage tasks depend on.
 #[derive(Clone)]
 pub struct TierParts {
     pub env: Env,
@@ -40,29 +41,29 @@ pub struct TierParts {
     pub partitions: Partitions,
     pub tier: Tier,
     pub import_schemas: SchemaImport,
-    /// Starts as the default.
+    /// The state shared between the tasks. Initialize it with the default value.
     pub findings: Arc<Mutex<TierFindings>>,
 }
 
-/// What the tasks of one broker tell each other. After a restart they find it all again.
+/// The state that the tiered storage tasks of one broker share. It is not persisted, and is rebuilt after a restart.
 #[derive(Default)]
 pub struct TierFindings {
-    /// The generation of the claim, while this broker is the keeper and has confirmed it.
+    /// The generation of the ownership claim, while this broker is the tier maintainer and has confirmed the claim.
     pub(crate) generation: Option<i64>,
-    /// Packs that hold nothing which a job up to this one removes, where the image does not record that.
+    /// For each pack, the job up to which it is known to be clean, if the image does not record that.
     pub(crate) searched: BTreeMap<PackId, u32>,
     /// Packs that hold something which an open job removes.
     pub(crate) condemned: BTreeSet<PackId>,
     /// By job, the removed records and the rewritten packs that the controller has not counted.
     pub(crate) untallied: BTreeMap<u32, (u64, u64)>,
-    /// The open jobs against which nothing is left that the manifest names, each with the keys it has destroyed.
+    /// The open jobs for which no matching data remains in the manifest, each with the keys that it has destroyed.
     pub(crate) cleared: BTreeMap<u32, Vec<u64>>,
     /// Since when the oldest dead bytes in the image's packs have been dead.
     pub(crate) garbage_since_ms: Option<WallMillis>,
 }
 
 impl TierFindings {
-    /// The newest job against which the pack is known to hold nothing.
+    /// The newest job for which the pack is known to be clean.
     pub(crate) fn order_of(&self, id: PackId, pack: &Pack) -> u32 {
         self.searched.get(&id).map_or(pack.order, |job| pack.order.max(*job))
     }
@@ -73,23 +74,23 @@ impl TierParts {
         self.tier.packs()
     }
 
-    /// The same objects, for a long scan that one failed request must not discard.
+    /// Like `packs`, but with longer retries, so that one failed request does not discard a long scan.
     pub(crate) fn scanned_packs(&self) -> Packs {
         self.packs().patient()
     }
 
-    /// True if `image` has this life of the broker, and so is no older than its start.
+    /// True if `image` has this incarnation of the broker, and is therefore no older than the broker's startup.
     pub(crate) fn is_registered(&self, image: &ClusterImage) -> bool {
         image.brokers.by_id(self.partitions.node()).is_some_and(|it| it.incarnation == self.metadata.incarnation())
     }
 
-    /// True if this is the active broker with the lowest id.
+    /// True if this broker is the tier maintainer: the active broker with the lowest id.
     pub(crate) fn is_maintainer(&self, image: &ClusterImage) -> bool {
         maintenance_broker(&image.brokers) == Some(self.partitions.node()) && self.is_registered(image)
     }
 
-    /// Tells whether a pack or an index with a number is this broker's to work on. Before tier format 2, all are the
-    /// keeper's.
+    /// Returns a predicate for whether the pack or index with a given number is assigned to this broker. Before tier
+    /// format 2, all are assigned to the tier maintainer.
     pub(crate) fn share(&self, image: &ClusterImage) -> impl Fn(u128) -> bool + use<> {
         let has_tier =
             |id: &BrokerId| image.brokers.by_id(*id).is_some_and(|it| Capability::Tier.is_declared(image, it));
@@ -112,7 +113,7 @@ impl TierParts {
         millis(self.config.load().broker().remote_log_manager_task_interval_ms).min(self.step_max())
     }
 
-    /// The same, but short while the tier has a job to carry out.
+    /// The pause between rounds, shortened while the tier has an open job.
     pub(crate) fn pause(&self, image: &ClusterImage) -> Duration {
         if image.orders.open_in_tier().next().is_some() { self.interval().min(JOB_PAUSE) } else { self.interval() }
     }
@@ -121,13 +122,13 @@ impl TierParts {
         millis(self.config.load().broker().ottla_tier_restore_point_interval_ms).min(self.step_max())
     }
 
-    /// How long a dead pack stays for the reads that are under way.
+    /// The delete delay: how long a dead pack is kept for reads that are in progress.
     pub(crate) fn delete_delay(&self) -> Duration {
         millis(self.config.load().broker().ottla_tier_delete_delay_ms)
     }
 
-    /// How long dead bytes stay in a pack, and compacted records in a copy. Twice this, the retention of restore points
-    /// and a few steps add up to less than `ottla.reclaim.delay.max.ms`.
+    /// How long dead bytes may stay in a pack, and compacted records in a copy. Twice this time, plus the restore point
+    /// retention and a few steps, is less than `ottla.reclaim.delay.max.ms`.
     pub(crate) fn garbage_age_max(&self) -> Duration {
         self.reclaim_delay() / 4
     }
@@ -139,7 +140,7 @@ impl TierParts {
         u64::try_from(set_ms).map_or(by_default, Duration::from_millis).min(self.reclaim_delay() / 3)
     }
 
-    /// The longest that one of the waits on the way to a deletion may take.
+    /// The maximum duration of any single wait on the way to a deletion.
     pub(crate) fn step_max(&self) -> Duration {
         (self.reclaim_delay() / 32).max(Duration::from_millis(500))
     }
@@ -148,7 +149,7 @@ impl TierParts {
         millis(self.config.load().broker().ottla_reclaim_delay_max_ms)
     }
 
-    /// Changes the manifest; for each part of the change, whether it was taken.
+    /// Changes the manifest. Returns whether each part of the change was accepted.
     pub(crate) async fn change(&self, change: TierChange) -> Result<Vec<bool>, TierError> {
         self.metadata.change_tier(change).await.map_err(refused)
     }
@@ -164,7 +165,7 @@ impl TierParts {
         change_manifest(&self.metadata, change).await.map_err(refused)
     }
 
-    /// Notes for health and the log how some work has ended.
+    /// Records the outcome of some work, for health checks and logging.
     pub(crate) fn note<T>(&self, work: TierWork, outcome: &Result<T, TierError>) {
         self.tier.meters().note(work, self.env.wall_ms(), outcome.as_ref().err().map(TierError::to_string));
     }

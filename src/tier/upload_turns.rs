@@ -1,14 +1,16 @@
 //! The order in which partitions are uploaded. Pure.
 //!
-//! Invariant: however short the rounds are cut, copies and tiered partitions take turns, and so do those of each kind.
+//! Invariant: however early the rounds are interrupted, copies and tiered partitions take turns, and so do the
+//! partitions within each kind.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_metadata::tier::RemoteKind;
 
-/// Kind, lifetime and partition. Runs that expire at about the same time share packs, which then die whole.
+/// The kind, lifetime class and partition of an upload. Runs that expire at about the same time share packs, so that
+/// whole packs become dead at once.
 pub type UploadRank = (RemoteKind, u32, TopicIdPartition);
 
-/// Where the rounds that were cut short have ended.
+/// Where the interrupted rounds stopped.
 #[derive(Default)]
 pub struct UploadTurns {
     /// The last tiered partition that was served, and the last copy.
@@ -17,7 +19,7 @@ pub struct UploadTurns {
 }
 
 impl UploadTurns {
-    /// Uploads go in the order of this.
+    /// The sort key that determines the upload order.
     pub fn key(&self, rank: UploadRank) -> (bool, bool, UploadRank) {
         let is_copy = rank.0 != RemoteKind::Tiered;
         (is_copy == self.has_ended_in_copies, Some(rank) <= self.served[usize::from(is_copy)], rank)

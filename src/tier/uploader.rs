@@ -1,8 +1,10 @@
-//! The uploader: applies retention to the tiers of this broker's leaders, and sends up what is due, in shared packs.
+//! The uploader. For the partitions that this broker leads, it applies retention to tiered data and uploads the records
+//! that are due, in packs shared between partitions.
 //!
-//! Invariants: packs are committed in the order in which they were made. A pack that is not full goes up at most once
-//! in two intervals. No partition gets more than a few packs in a round. A round that takes too long is cut short, and
-//! the next goes on behind the last partition served: a backlog holds up no other, and no retention.
+//! Invariants: packs are committed in the order in which they were built. A pack that is not full is uploaded at most
+//! once every two intervals. No partition gets more than a few packs per round. A round that takes too long is
+//! interrupted, and the next one continues after the last partition served, so a backlog blocks neither other
+//! partitions nor retention.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,41 +30,41 @@ use ottla_tier_format::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan,
 const PARTITION_BYTES_PER_ROUND: u64 = 4 * PACK_BYTES as u64;
 const CHANGES_AT_ONCE: usize = 5000;
 const RUNS_AT_ONCE: usize = 1000;
-/// A round begins no pack after an interval, or after this if that is longer.
+/// A round starts no new pack after one interval, or after this time if that is longer.
 const ROUND_MIN: Duration = Duration::from_secs(5);
-/// One PUT is under way for so much of the memory limit, up to four.
+/// The share of the memory limit that each concurrent PUT requires. At most four PUTs run at once.
 const MEMORY_PER_PUT: usize = 1 << 30;
 
-/// Records of one partition that should go up.
+/// The records of one partition that are due for upload.
 struct UploadJob {
     partition: Arc<Partition>,
     kind: RemoteKind,
     range: UploadRange,
     opens: bool,
-    /// What it may still take in this round.
+    /// The bytes that the job may still upload in this round.
     bytes_left: u64,
 }
 
-/// An upload, with its partition if nothing more of that was due.
+/// An upload, with its partition if that has nothing more due.
 type PackedUpload = (Upload, Option<Arc<Partition>>);
 
-/// What the uploader remembers between rounds.
+/// The uploader's state between rounds.
 #[derive(Default)]
 pub struct Uploader {
     keys: PackKeys,
     place: PlaceCheck,
-    /// When all that was due last went up, and when that included the copies.
+    /// When everything that was due was last uploaded, and when that last included the copies.
     drained: Option<Instant>,
     copied: Option<Instant>,
     /// The last failure to read a partition in this round, which does not stop the others.
     skipped: Option<TierError>,
-    /// When the last pack was begun, and its bytes.
+    /// When the last pack was begun, and its size.
     sent: Option<(Instant, u32)>,
     turns: UploadTurns,
 }
 
 impl Uploader {
-    /// Returns the pause before the next round.
+    /// Runs one upload round. Returns the pause before the next one.
     pub async fn round(&mut self, parts: &TierParts) -> Duration {
         let image = parts.metadata.image();
         parts.tier.free_idle();
@@ -74,7 +76,7 @@ impl Uploader {
         if has_more { Duration::ZERO } else { parts.interval() }
     }
 
-    /// True if more is due at once.
+    /// Uploads what is due. Returns true if more is due immediately.
     async fn upload(&mut self, parts: &TierParts) -> Result<bool, TierError> {
         let has_passed = |since: Option<Instant>, time| since.is_none_or(|since| parts.env.now() >= since + time);
         let drains = has_passed(self.drained, 2 * parts.interval());
@@ -83,11 +85,13 @@ impl Uploader {
         let image = reconciled_image(parts).await;
         let tiered =
             |it: &Arc<Partition>| it.tier_change().map(|(epoch, to)| ((RemoteKind::Tiered, it.id()), epoch, to));
-        // The settings of a cluster that went back in time must not delete what the bucket has gained since.
+        // The settings of a cluster that was restored to an earlier state must not delete what was added to the bucket
+        // since.
         let is_owner = image.tier.owner.other.is_none();
         let mut changes = hosted.iter().filter(|_| is_owner).filter_map(tiered).collect::<Vec<_>>();
         let mut jobs = Vec::new();
-        // Tiered records cannot be decoded without their schemas, so those do not wait for the next restore point.
+        // Tiered records cannot be decoded without their schemas, so schemas are copied without waiting for the next
+        // restore point.
         let registry_topic = parts.config.load().broker().ottla_registry_topic.clone();
         for partition in hosted.iter().filter(|it| copies || (drains && **it.topic() == *registry_topic)) {
             plan_copy(parts, &image, partition, &mut changes, &mut jobs);
@@ -128,8 +132,8 @@ impl Uploader {
         Ok(has_backlog && packs > 0)
     }
 
-    /// Sends full packs, and the rest too if it `drains`, until the round is over. Returns how many, and whether that
-    /// has cut it short.
+    /// Uploads full packs until the round ends, and also the remainder if `drains` is set. Returns the number of packs,
+    /// and whether the end of the round interrupted the upload.
     async fn send(
         &mut self,
         parts: &TierParts,
@@ -145,7 +149,7 @@ impl Uploader {
         loop {
             let now = parts.env.now();
             let rate = copy_rate(parts);
-            // Under a quota, a pack is what it allows in an interval.
+            // Under a quota, a pack is limited to what the quota allows in one interval.
             let pack_bytes = ((rate * parts.interval().as_secs_f64().max(1.0)) as usize).min(PACK_BYTES);
             let allowed = self.sent.map_or(now, |(at, bytes)| at + time_at_rate(bytes.into(), rate));
             let left: u64 = jobs.iter().map(|job| job.range.bytes.min(job.bytes_left)).sum();
@@ -169,7 +173,8 @@ impl Uploader {
         }
     }
 
-    /// Takes jobs off the front until a pack is full, or has `bytes_max`. The last one may stay, with its rest.
+    /// Takes jobs from the front of the queue until the pack is full or reaches `bytes_max`. The remainder of the last
+    /// job may stay in the queue.
     async fn fill(
         &mut self,
         parts: &TierParts,
@@ -239,8 +244,8 @@ impl UploadJob {
         run_limits(&self.partition.settings()).for_log(tiered_bytes + self.range.bytes)
     }
 
-    /// Reads up to about `room` bytes into `writer`; true if that was all. Fails without a reason if the partition has
-    /// merely changed, as by an election.
+    /// Reads up to about `room` bytes into `writer`. The flag is true if the whole range was read. Fails with `None` if
+    /// the partition has merely changed, for example through a leader election.
     async fn read(
         &mut self,
         parts: &TierParts,
@@ -280,7 +285,7 @@ impl UploadJob {
     }
 }
 
-/// The failure of a leader whose log begins behind the end of its tier.
+/// The error for a leader whose local log starts after the end of its tiered data.
 fn missing_range(partition: &Partition) -> Option<TierError> {
     let missing = ottla_partitions::missing_offsets(partition)?;
     Some(TierError::Unreadable(format!(
@@ -292,12 +297,12 @@ fn missing_range(partition: &Partition) -> Option<TierError> {
     )))
 }
 
-/// The bytes that may go up in a second.
+/// The upload quota, in bytes per second.
 fn copy_rate(parts: &TierParts) -> f64 {
     parts.config.load().broker().remote_log_manager_copy_max_bytes_per_second.max(1) as f64
 }
 
-/// An image that the partitions have too, so that they know where their tiers end.
+/// An image that the partitions have already applied, so that they know where their tiered data ends.
 async fn reconciled_image(parts: &TierParts) -> Arc<ClusterImage> {
     let image = parts.metadata.image();
     parts.partitions.reconciled_to(image.index.next_offset).await;

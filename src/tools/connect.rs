@@ -1,5 +1,5 @@
-//! The connectors of Kafka Connect, for the CLI and the console. A broker queries the workers, and this module adds the
-//! lag of the sinks' consumer groups.
+//! Access to Kafka Connect connectors for the CLI and the console. A broker queries the workers, and this module adds
+//! the consumer group lag of sink connectors.
 //!
 //! Invariant: a change is never retried.
 
@@ -22,17 +22,17 @@ use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy};
 
 /// The broker waits up to 25 seconds for the list of connectors, and as long for a change.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(55);
-/// The state of a connector matters most when Kafka has trouble too, so it does not wait long for the lag.
+/// Lag lookups give up quickly, because a connector's state matters most when Kafka is having trouble too.
 const LAG_RETRIES: RetryPolicy = RetryPolicy { attempts_max: 2, ..RetryPolicy::DEFAULT };
 const GROUPS_AT_ONCE: usize = 8;
-/// The tasks that the title of a failure names.
+/// The maximum number of tasks listed in the title of a failure.
 const TASKS_NAMED_MAX: usize = 8;
 
 /// Reaches the Connect clusters through one broker.
 pub struct ConnectClient {
     client: KafkaClient,
     broker: BrokerId,
-    /// Their names; not empty.
+    /// The names of the Connect clusters; never empty.
     pub clusters: Vec<String>,
 }
 
@@ -40,14 +40,14 @@ pub struct ConnectClient {
 pub enum ConnectError {
     /// No worker is configured.
     Disabled,
-    /// The brokers are Kafka's, or run an earlier version.
+    /// The brokers are Apache Kafka, or run an earlier version of Ottla.
     Unsupported,
     /// The broker's explanation, with [`WORKER_ERROR`] if the workers are the cause.
     Rejected(ErrorCode, String),
     Client(ClientError),
 }
 
-/// The connector itself, or the tasks that have failed with one trace.
+/// A failure of the connector itself, or of the tasks that share one stack trace.
 pub struct ConnectorFailure<'a> {
     /// Empty for the connector itself.
     pub tasks: Vec<u32>,
@@ -55,7 +55,7 @@ pub struct ConnectorFailure<'a> {
 }
 
 impl ConnectClient {
-    /// Uses the first broker that has workers in its settings.
+    /// Connects through the first broker that has Connect workers configured.
     pub async fn through_any_broker(client: &KafkaClient) -> Result<ConnectClient, ConnectError> {
         let responses = client.ask_all(&ListConnectClusters {}).await?;
         match (responses.answers.into_iter().find(|(_, clusters)| !clusters.is_empty()), responses.silent.first()) {
@@ -125,7 +125,7 @@ impl ConnectClient {
     }
 }
 
-/// The sentence that reports a change, without a full stop. Connect applies a change after it has responded.
+/// The message that reports a change, without a final period. Connect applies a change only after it has responded.
 pub fn change_summary(action: ConnectorAction, change: &ConnectorChange) -> String {
     match change.requested {
         true => format!("Kafka Connect accepted the request to {action} {}", change.name),
@@ -133,7 +133,7 @@ pub fn change_summary(action: ConnectorAction, change: &ConnectorChange) -> Stri
     }
 }
 
-/// The failures of a connector. Tasks with the same trace share one.
+/// The failures of a connector. Tasks with the same stack trace are grouped into one failure.
 pub fn failures(connector: &ConnectorStatus) -> Vec<ConnectorFailure<'_>> {
     let mut failures: Vec<ConnectorFailure<'_>> = Vec::new();
     for task in connector.tasks.iter().filter(|task| task.instance.is_failed()) {
@@ -150,7 +150,7 @@ pub fn failures(connector: &ConnectorStatus) -> Vec<ConnectorFailure<'_>> {
 }
 
 impl ConnectorFailure<'_> {
-    /// Such as `Tasks 0, 2 failed`.
+    /// The title of the failure, such as `Tasks 0, 2 failed`.
     pub fn title(&self) -> String {
         match &self.tasks[..] {
             [] => "The connector failed".into(),

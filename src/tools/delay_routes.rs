@@ -1,4 +1,4 @@
-//! Which delay topics deliver to which topics, and pausing them.
+//! Finds which delay topics deliver to which targets, and pauses or resumes delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 use ottla_security::acl::Operation;
 
 const TOPICS_PER_REQUEST: usize = 500;
-/// For more targets, reading the settings of all topics takes fewer requests.
+/// Above this many targets, reading the settings of all topics takes fewer requests.
 const SOURCE_REQUESTS_MAX: usize = 16;
 /// The resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
@@ -59,8 +59,9 @@ pub(crate) async fn delay_routes(
     Ok(routes)
 }
 
-/// The delay topics that are among `topics` or deliver to one of them, with their targets, as far as the client may
-/// describe their settings. A few topics that `are_new` do not justify reading the settings of all others.
+/// The delay topics that are among `topics` or deliver to one of them, with their targets. Limited to topics whose
+/// settings the client may describe. For a few topics that `are_new`, reading the settings of all other topics is not
+/// worth the cost.
 pub(crate) async fn routes_involving(
     client: &KafkaClient,
     topics: &BTreeSet<String>,

@@ -1,7 +1,7 @@
-//! Topic policies, as the commands and the console read, change and check them.
+//! Reads, changes and audits topic policies for the CLI and the console.
 //!
-//! Invariant: the policies are the broker setting `ottla.topic.policies`, so every request is DescribeConfigs or
-//! IncrementalAlterConfigs, which the broker authorizes.
+//! Invariant: the policies are stored in the broker setting `ottla.topic.policies`, so every request is a
+//! DescribeConfigs or IncrementalAlterConfigs request, which the broker authorizes.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub struct ClusterPolicies {
 pub struct PolicyAudit {
     /// How many topics were compared with at least one policy.
     pub checked: usize,
-    /// Each with the name of its topic.
+    /// The violations, each with the name of its topic.
     pub violations: Vec<(String, TopicViolation)>,
     /// The topics whose settings could not be read, each with the error.
     pub unchecked: Vec<(String, ErrorCode)>,
@@ -45,7 +45,8 @@ impl ClusterPolicies {
         ClusterPolicies::read_from(client, broker).await
     }
 
-    /// Requires DescribeConfigs on the cluster. A broker that does not know the setting has no policies.
+    /// Reads the policies from one broker. Requires DescribeConfigs on the cluster. A broker that does not know the
+    /// setting has no policies.
     pub async fn read_from(client: &KafkaClient, broker: BrokerId) -> Result<ClusterPolicies, String> {
         let settings = broker_settings(client, broker).await?;
         let setting = settings.iter().find(|it| it.effective.name == TOPIC_POLICIES);
@@ -93,7 +94,7 @@ impl ClusterPolicies {
         self.broker.get(REGISTRY_TOPIC).map(String::as_str).or(default) == Some(topic)
     }
 
-    /// Replaces all policies with `next`. Returns false if a broker does not show them within a few seconds.
+    /// Replaces all policies with `next`. Returns false if they are not visible on every broker within a few seconds.
     pub async fn replace(&self, client: &KafkaClient, next: &TopicPolicies) -> Result<bool, String> {
         check_support(client).await?;
         let definitions: Vec<_> = next.all().iter().map(|policy| &policy.definition).collect();
@@ -111,7 +112,7 @@ impl ClusterPolicies {
         Ok(true)
     }
 
-    /// Compares the topics that the client may describe with all policies, or with the one that is named.
+    /// Checks the topics that the client may describe against all policies, or against `only` the named one.
     pub async fn audit(&self, client: &KafkaClient, only: Option<&str>) -> Result<PolicyAudit, String> {
         let is_selected = |policy: &str| only.is_none_or(|name| name == policy);
         let mut topics = client.describe_topics(None, false).await?;
@@ -149,7 +150,8 @@ impl ClusterPolicies {
     }
 }
 
-/// Kafka and earlier versions of Ottla store any unknown setting and ignore it, so they accept an invalid value.
+/// Checks that the cluster supports topic policies by validating an invalid value. Kafka and earlier versions of Ottla
+/// accept it, because they store and ignore any unknown setting.
 pub(crate) async fn check_support(client: &KafkaClient) -> Result<(), ClientError> {
     const UNSUPPORTED: &str = "the cluster does not support topic policies: it is not Ottla, or runs an older version";
     match store(client, Some("invalid".to_owned()), true).await {

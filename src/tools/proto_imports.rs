@@ -18,8 +18,8 @@ pub struct ImportedProto {
     pub text: String,
 }
 
-/// The direct and indirect imports of `text`, which is the content of `file`. Each follows its own imports. Those that
-/// are `known` or built in are omitted. So are those that cannot be found, which the registry reports.
+/// The direct and indirect imports of `text`, which is the content of `file`. Each is listed after its own imports.
+/// Imports that are `known` or built in are omitted, as are those that cannot be found, which the registry reports.
 pub fn find_imports(
     file: &Path,
     text: &str,

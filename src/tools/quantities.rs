@@ -23,7 +23,7 @@ pub fn parse_time(text: &str) -> Option<WallMillis> {
     parse_timestamp(&time).or_else(|| parse_timestamp(&format!("{time}Z")))
 }
 
-/// The milliseconds of `500ms`, `10s`, `5m`, `1h30m`, `2d`, `1w` or `1,200 d 5 h`.
+/// Parses a duration such as `500ms`, `10s`, `5m`, `1h30m`, `2d`, `1w` or `1,200 d 5 h` into milliseconds.
 pub fn parse_span_ms(text: &str) -> Option<i64> {
     let ungrouped = ungrouped(text)?;
     let mut text = ungrouped.trim();
@@ -40,7 +40,8 @@ pub fn parse_span_ms(text: &str) -> Option<i64> {
     }
 }
 
-/// The bytes of `50000`, `1,048,576 bytes`, `20MB`, `20Mi` or `1.5 GiB`, in any case. Less than 2^63.
+/// Parses a size such as `50000`, `1,048,576 bytes`, `20MB`, `20Mi` or `1.5 GiB` into bytes, ignoring case. The result
+/// is less than 2^63.
 pub fn parse_size(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
     let (number, unit) =
@@ -57,12 +58,12 @@ pub fn parse_size(text: &str) -> Option<i64> {
     (bytes < i64::MAX as f64).then_some(bytes as i64)
 }
 
-/// As [`parse_size`], for bytes per second: `/s` may follow.
+/// Like [`parse_size`], but for bytes per second, with an optional `/s` suffix.
 pub fn parse_size_per_second(text: &str) -> Option<i64> {
     parse_size(text.trim().to_ascii_lowercase().trim_end_matches("/s"))
 }
 
-/// A number that is not negative, such as `1200` or `1,200`.
+/// Parses a non-negative integer, such as `1200` or `1,200`.
 pub fn parse_count(text: &str) -> Option<i64> {
     ungrouped(text)?.parse().ok().filter(|count| *count >= 0)
 }
@@ -86,7 +87,7 @@ pub fn setting_value(key: &str, value: &str) -> String {
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
 }
 
-/// The text without thousands separators; `None` if a comma is not one.
+/// The text without thousands separators; `None` if a comma is not a valid separator.
 fn ungrouped(text: &str) -> Option<String> {
     let is_group = |group: &str| group.bytes().take_while(u8::is_ascii_digit).count() == 3;
     text.split(',').skip(1).all(is_group).then(|| text.replace(',', ""))

@@ -1,6 +1,7 @@
-//! The receipt of a job to erase records or to change keys: what was reached, what was not, and what no broker can.
+//! The receipt of an erasure or key management job: what was completed, what was not, and what no broker can remove.
 //!
-//! Invariants: it claims only what a node or the tier has reported. It holds hashes of record keys, never a key. Pure.
+//! Invariants: the receipt claims only what a node or tiered storage has reported. It contains hashes of record keys,
+//! never the keys themselves. Pure.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -37,7 +38,7 @@ const OLD_TIER: &str = "the brokers cannot reach the tiered storage bucket becau
 const CHECK_KEYS: &str =
     "Keys must match byte for byte: check the topic name and the spelling and encoding of the keys";
 
-/// A receipt, as its file has it.
+/// A receipt, in the form in which it is saved to a file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Receipt {
     pub cluster_id: String,
@@ -45,9 +46,9 @@ pub struct Receipt {
     pub is_complete: bool,
     pub reached: Vec<String>,
     pub not_reached: Vec<String>,
-    /// What no job can reach.
+    /// Data and keys that no job can remove.
     pub out_of_reach: Vec<String>,
-    /// Signs that an erasure did not do what was meant, such as keys that matched no record.
+    /// Signs that an erasure did not have the intended effect, such as keys that matched no record.
     #[serde(default)]
     pub warnings: Vec<String>,
     pub order: JobDetails,
@@ -95,7 +96,8 @@ impl Receipt {
         Receipt { cluster_id, is_complete, reached, not_reached, out_of_reach, warnings, order: job }
     }
 
-    /// The receipt of a job whose keys are the forms of `count` keys. Only one form of each is expected to match.
+    /// Adjusts the receipt for a job whose keys are the serialized forms of `count` logical keys. Only one form of each
+    /// is expected to match.
     pub fn for_keys(self, count: usize) -> Receipt {
         Receipt {
             warnings: unmatched_keys(&self.order, count).filter(|_| self.is_complete).into_iter().collect(),
@@ -110,7 +112,7 @@ pub fn root_keys(job: &JobDetails) -> BTreeSet<&str> {
     work.map(|work| work.root.as_str()).filter(|root| !root.is_empty()).collect()
 }
 
-/// What a job asks for: `erase 2 keys from topic orders`.
+/// Describes a job, such as `erase 2 keys from topic orders`.
 pub fn job_text(job: &JobDetails) -> String {
     let topic = printable(&job.topic);
     let keys = counted(job.keys, "key");
@@ -149,7 +151,8 @@ impl fmt::Display for Receipt {
     }
 }
 
-/// Reports count records, not keys. A key that matched has at least one record in some report, which gives a bound.
+/// Warns about keys that matched no record. Reports count records, not keys, but every matching key has at least one
+/// record in some report, which gives a lower bound.
 fn unmatched_keys(job: &JobDetails, keys: usize) -> Option<String> {
     let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);
     let removed = work.fold(0, |sum: u64, work| sum.saturating_add(work.records_removed));

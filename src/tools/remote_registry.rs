@@ -1,7 +1,7 @@
-//! A client of any schema registry that has Confluent's API.
+//! A client for any schema registry that implements Confluent's API.
 //!
-//! Invariants: a request has only the fields that it needs, because older registries refuse others. Errors show no
-//! password and no token.
+//! Invariants: a request contains only the fields that it needs, because older registries reject others. Errors never
+//! show a password or token.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -18,10 +18,10 @@ pub const ENABLE_REGISTRY: &str = "If you use Ottla's built-in registry, which i
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const SUBJECT_NOT_FOUND: u64 = 40401;
 
-/// Where a registry is, and how it is reached.
+/// The address and access settings of a schema registry.
 pub struct RemoteRegistry {
     pub env: Env,
-    /// Without a closing slash.
+    /// The base URL, without a trailing slash.
     pub url: String,
     pub access: WebAccess,
     /// The value of the header `Authorization`: see [`ottla_security::web_access::basic_login`] and [`bearer_login`].
@@ -42,22 +42,22 @@ pub struct SchemaDraft {
 pub struct DraftReference {
     pub name: String,
     pub subject: String,
-    /// `None`: the latest.
+    /// `None` means the latest version.
     pub version: Option<u32>,
 }
 
 /// Why a request failed.
 #[derive(Debug)]
 pub struct RemoteFailure {
-    /// The status of the answer; 0 without an answer.
+    /// The HTTP status of the response; 0 if there was no response.
     pub status: u16,
-    /// The `error_code` of the answer, else its status.
+    /// The `error_code` of the response, or else its HTTP status.
     pub code: u64,
     pub message: String,
 }
 
 impl SchemaDraft {
-    /// What a registry accepts in this schema, but is probably a mistake.
+    /// Warnings about things in this schema that a registry accepts, but that are probably mistakes.
     pub fn warnings(&self) -> Vec<String> {
         if self.schema_type == "AVRO" { ottla_schemas::ignored_decimals(&self.text) } else { Vec::new() }
     }
@@ -79,13 +79,13 @@ impl RemoteFailure {
     }
 }
 
-/// Logs in with a token.
+/// The header value for bearer token authentication.
 pub fn bearer_login(token: &str) -> Secret {
     Secret(format!("Bearer {token}").into_bytes())
 }
 
 impl RemoteRegistry {
-    /// The ID of the Kafka cluster that the registry belongs to, if it tells.
+    /// The ID of the Kafka cluster that the registry belongs to, if the registry reports it.
     pub async fn cluster_id(&self) -> Option<String> {
         let scope = self.ask("/v1/metadata/id", None).await.ok()?;
         scope["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned)
@@ -133,7 +133,8 @@ impl RemoteRegistry {
         self.ask(&path, Some(&self.body(draft).await?)).await
     }
 
-    /// Adds a version unless the subject has this schema. The answer has its `id`; in newer registries its `version`.
+    /// Registers a new version, unless the subject already has this schema. The response has the schema's `id`, and in
+    /// newer registries also its `version`.
     pub async fn register(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
         let path = format!("/subjects/{}/versions?normalize={}", encoded(subject), draft.normalize);
         self.ask(&path, Some(&self.body(draft).await?)).await
@@ -148,7 +149,8 @@ impl RemoteRegistry {
         self.ask(&format!("/subjects/{}/versions", encoded(subject)), Some(&body.to_string())).await
     }
 
-    /// `is_compatible` and `messages`: against one version, or else against those that the subject's level demands.
+    /// Checks compatibility against one version, or else against the versions that the subject's compatibility level
+    /// requires. The response has `is_compatible` and `messages`.
     pub async fn check(
         &self,
         subject: &str,
@@ -212,7 +214,7 @@ impl RemoteRegistry {
     async fn body(&self, draft: &SchemaDraft) -> Result<String, RemoteFailure> {
         let mut references = Vec::new();
         for DraftReference { name, subject, version } in &draft.references {
-            // Not every registry takes -1 for the latest.
+            // Not every registry accepts -1 for the latest version.
             let version = match version {
                 Some(number) => json!(number),
                 None => self.version(subject, None, false).await?["version"].clone(),

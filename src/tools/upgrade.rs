@@ -22,7 +22,7 @@ pub async fn status(client: &KafkaClient) -> Result<UpgradeStatus, ClientError> 
     Ok(status)
 }
 
-/// Asks the controller to finalize `level`, or only whether it would.
+/// Requests that the controller finalize `level`. A dry run only validates the request.
 pub async fn finalize(client: &KafkaClient, level: i16, is_dry_run: bool) -> Result<(), ClientError> {
     let update = FeatureUpdateKey::default()
         .with_feature(StrBytes::from_static_str(OTTLA_VERSION))

@@ -1,9 +1,12 @@
-//! Refuses the requests that a foreign web page can make a browser send. Pure.
+//! Rejects cross-site requests, which a foreign web page can make a browser send. Pure.
 //!
-//! A page reaches a port on the operator's machine in two ways. It names the port, and the browser says so in `Origin`
-//! or `Sec-Fetch-Site`. Or it has its own name resolve to the port's address (DNS rebinding), which only `Host` shows.
-//! Programs on other machines may use any name: they run no pages, and the names that they use cannot all be known.
-//! A page can hide that it runs in a browser, so the name is checked for every local client of a port without logins.
+//! A page can reach a port on the operator's machine in two ways. It can address the port directly, which the browser
+//! reveals in `Origin` or `Sec-Fetch-Site`. Or it can make its own host name resolve to the port's address (DNS
+//! rebinding), which only `Host` reveals.
+//!
+//! Programs on other machines may use any host name: they do not run web pages, and their names cannot all be known. A
+//! page can hide that it runs in a browser, so on a port without authentication the host name is checked for every
+//! local client.
 
 use std::net::IpAddr;
 
@@ -11,18 +14,18 @@ use hyper::{HeaderMap, Method};
 
 use crate::response::WebError;
 
-/// Endings that public DNS does not resolve.
+/// Domain suffixes that public DNS does not resolve.
 const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
 
-/// The names under which this node is reached.
+/// The host names under which this node can be reached.
 pub(crate) struct OwnNames {
-    /// In lower case; `*` stands for all.
+    /// In lower case; `*` matches any host.
     pub hosts: Vec<String>,
-    /// The origin of a site's pages behind a proxy, which may send another `Host`.
+    /// The site's public origin behind a proxy, which may send a different `Host`.
     pub origin: Option<String>,
 }
 
-/// True if a person has followed a link on another site. The browser then sends no cookie of a session.
+/// True if the user followed a link from another site. The browser does not send the session cookie in that case.
 pub(crate) fn is_from_elsewhere(method: &Method, headers: &HeaderMap) -> bool {
     let is = |name: &str, values: &[&str]| headers.get(name).is_some_and(|value| values.iter().any(|one| value == one));
     method == Method::GET
@@ -32,13 +35,13 @@ pub(crate) fn is_from_elsewhere(method: &Method, headers: &HeaderMap) -> bool {
         && is("sec-fetch-dest", &["document"])
 }
 
-/// The name or address in a `Host`.
+/// The host name or address of a `Host` header, without the port.
 pub(crate) fn without_port(host: &str) -> &str {
     let with_port = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|digit| digit.is_ascii_digit()));
     with_port.map_or(host, |(name, _)| name).trim_matches(['[', ']'])
 }
 
-/// What is not ASCII equals nothing.
+/// The value of a header. A non-ASCII value is replaced with one that matches nothing.
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or(".?"))
 }

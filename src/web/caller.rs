@@ -1,6 +1,6 @@
-//! The sender of a request: its rights, and a Kafka client that has them.
+//! The sender of a request: its permissions, and a Kafka client that has those permissions.
 //!
-//! Invariant: a caller's requests share one client while the caller is active, so that its throttle time holds.
+//! Invariant: a caller's requests share one client while the caller is active, so that its throttle time is enforced.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -30,23 +30,23 @@ pub struct Caller {
     requester: Requester,
     callers: Arc<Callers>,
     owner: Arc<str>,
-    /// `None` if nothing can end the login: there is none, or it is by a certificate.
+    /// `None` if the authentication cannot become invalid, because there is none or it uses a certificate.
     login: Option<LoginCheck>,
 }
 
-/// Tells whether a login is still valid.
+/// Checks whether an authentication is still valid.
 pub(crate) type LoginCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// What the callers of one service share.
+/// State shared by the callers of one service.
 pub(crate) struct Callers {
     services: Arc<Services>,
     /// The client id, and the name of the request in the audit log.
     service: &'static str,
-    /// With the time of the last use.
+    /// The cached clients, each with the time of its last use.
     clients: Mutex<BTreeMap<CallerKey, (KafkaClient, Instant)>>,
 }
 
-/// All that a client's rights depend on: principal, groups and address.
+/// Everything that a client's permissions depend on: principal, groups and address.
 type CallerKey = (String, Arc<[String]>, IpAddr);
 
 impl Callers {
@@ -54,7 +54,7 @@ impl Callers {
         Arc::new(Callers { services: Arc::clone(services), service, clients: Mutex::default() })
     }
 
-    /// The caller of a request with this `Authorization`.
+    /// Authenticates a request with this `Authorization` header, and returns its caller.
     pub(crate) async fn authenticate(
         self: &Arc<Self>,
         logins: &Arc<WebLogins>,
@@ -73,7 +73,7 @@ impl Callers {
         Ok(self.admit(principal, peer, Some(Arc::new(check))))
     }
 
-    /// The caller that has logged in as `principal`.
+    /// Creates the caller for a client that has authenticated as `principal`.
     pub(crate) fn admit(self: &Arc<Self>, principal: Principal, peer: SocketAddr, login: Option<LoginCheck>) -> Caller {
         let host = peer.ip().to_canonical();
         Caller {
@@ -91,24 +91,24 @@ impl Caller {
         self.requester.principal.to_string()
     }
 
-    /// Whose share of a pool the caller uses.
+    /// The owner whose share of a resource pool this caller uses.
     pub fn owner(&self) -> &Arc<str> {
         &self.owner
     }
 
-    /// The caller's part of the memory for HTTP.
+    /// The caller's share of the HTTP memory pool.
     pub fn memory(&self) -> HttpMemory {
         HttpMemory::new(&self.callers.services.env, &self.owner)
     }
 
     /// Reserves the memory to build a list. The caller cannot make the cluster smaller, so a list that would never fit
-    /// gets more than half of the caller's share, and is therefore built one at a time.
+    /// gets more than half of the caller's share instead. Such lists are therefore built one at a time.
     pub async fn reserve_list(&self, list: ClusterList) -> Result<FairPermit, WebError> {
         let most = self.callers.services.env.memory().http.amount_max(&self.owner) / 5 * 3;
         self.memory().reserve(list.bytes(&self.callers.services).min(most)).await
     }
 
-    /// Fails once the login has ended. A request that lasts asks before each step.
+    /// Fails once the authentication is no longer valid. A long-running request calls this before each step.
     pub async fn check_login(&self) -> Result<(), WebError> {
         const ENDED: &str = "Unauthorized: the session ended, the token expired, or the credentials changed";
         match &self.login {
@@ -117,7 +117,7 @@ impl Caller {
         }
     }
 
-    /// The groups that the caller's token has named.
+    /// The groups listed in the caller's token.
     pub fn groups(&self) -> &Arc<[String]> {
         self.requester.principal.groups()
     }
@@ -127,17 +127,19 @@ impl Caller {
         self.requester.host
     }
 
-    /// True if the authorizer allows it, or there is none. A denial goes to the audit log and the refusals.
+    /// True if the authorizer allows the operation, or there is no authorizer. A denial is recorded in the audit log
+    /// and as a refusal.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.ask(Question { operation, resource_type, name, is_explicit: true })
     }
 
-    /// As [`Caller::may`], to choose what an answer shows: not for the audit log.
+    /// Like [`Caller::may`], but for filtering what a response shows. A denial is not written to the audit log.
     pub fn may_see(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.ask(Question { operation, resource_type, name, is_explicit: false })
     }
 
-    /// Audits a denial on a topic that the caller has not named. Its own list of refusals hides the name.
+    /// Audits a denial on a topic that the caller did not name. The name is hidden in the caller's own list of
+    /// refusals.
     pub fn audit_hidden_denial(&self, operation: Operation, topic: &str) {
         deny_hidden_topic(&self.callers.services, &self.requester, operation, topic);
     }
@@ -151,7 +153,7 @@ impl Caller {
         authorizer.matching_acls(&self.requester, request).iter().any(is_deny) && !self.ask(request)
     }
 
-    /// A client with this caller's rights and quotas, which its other requests use too.
+    /// A client with this caller's permissions and quotas, shared with the caller's other requests.
     pub fn client(&self) -> KafkaClient {
         let now = self.callers.services.env.now();
         let key = (self.name(), Arc::clone(self.groups()), self.requester.host);
@@ -171,12 +173,12 @@ impl Caller {
         client
     }
 
-    /// The client id of [`Caller::client`], by which quotas go.
+    /// The client id of [`Caller::client`], which determines its quotas.
     pub fn client_id(&self) -> &'static str {
         self.callers.service
     }
 
-    /// As [`Caller::client`], but not shared: its waiting fetches and joins delay no other request.
+    /// Like [`Caller::client`], but not shared, so that its pending fetches and joins do not delay other requests.
     pub fn own_client(&self, client_id: &str) -> KafkaClient {
         let principal = Principal::clone(&self.requester.principal);
         let address = (self.requester.host, 0).into();

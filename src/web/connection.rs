@@ -1,7 +1,7 @@
-//! The connections of one port. Clients that hang, idle or read nothing never keep others out.
+//! The connections of one port. Clients that hang, are idle or do not read never lock others out.
 //!
-//! Invariants: the number of connections is bounded. A further one takes the place of one that has no request in
-//! progress, or else of a guest's, and of these the one whose last request is the oldest.
+//! Invariants: the number of connections is bounded. At the limit, a new connection evicts one that has no request in
+//! progress, or else an unauthenticated one. Among the candidates, the one whose last request is the oldest is evicted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use ottla_base::env::{Duplex, Env};
 
-/// A connection on which no byte has moved for this long, or at most twice as long, is closed.
+/// A connection that has transferred no bytes is closed after this time, or after at most twice this time.
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// The open connections, by their number.
@@ -31,15 +31,16 @@ pub(crate) struct WebConnections {
 pub(crate) struct WebConnection {
     host: IpAddr,
     last_request: Mutex<Instant>,
-    /// Has a further owner while a request is in progress.
+    /// Has an additional owner while a request is in progress.
     in_progress: Arc<()>,
-    /// Its last request had no login, so it makes way before the request of a user does.
+    /// True if the last request was unauthenticated. Such a connection is evicted before one that is serving an
+    /// authenticated request.
     is_guest: AtomicBool,
     has_moved: AtomicBool,
     replaced: Notify,
 }
 
-/// A stream that notes when bytes move, and gives the byte again that was read to tell TLS from HTTP.
+/// A stream that records activity, and replays the first byte, which was read to distinguish TLS from HTTP.
 pub(crate) struct WatchedStream {
     pub first: Option<u8>,
     pub stream: Box<dyn Duplex>,
@@ -87,7 +88,7 @@ impl WebConnections {
 }
 
 impl WebConnection {
-    /// A request is in progress for as long as the result is kept.
+    /// Marks a request as in progress for as long as the returned guard is held.
     pub(crate) fn begin_request(&self, now: Instant) -> Arc<()> {
         *self.last_request.lock() = now;
         Arc::clone(&self.in_progress)
@@ -97,7 +98,7 @@ impl WebConnection {
         self.is_guest.store(is_guest, Ordering::Relaxed);
     }
 
-    /// Waits until the connection has to go, and says why.
+    /// Waits until the connection must be closed, and returns the reason.
     pub(crate) async fn expired(&self, env: &Env) -> &'static str {
         loop {
             if env.timeout(IDLE_MAX, self.replaced.notified()).await.is_some() {

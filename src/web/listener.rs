@@ -1,7 +1,8 @@
-//! One port: accepts connections, speaks HTTP or HTTPS as the Kafka listeners do, and hands requests to its service.
+//! An HTTP port: accepts connections, uses HTTP or HTTPS to match the Kafka listeners, and passes requests to its
+//! service.
 //!
-//! Futures leave this crate boxed. Else their code would be compiled into the server's, and its pages would be resident
-//! in a broker that opens no port.
+//! This crate returns boxed futures. Otherwise their code would be compiled into the server's, and its memory pages
+//! would be resident in a broker that opens no HTTP port.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -28,10 +29,10 @@ use ottla_config::HttpAddress;
 use ottla_network::NetworkLimits;
 use ottla_security::tls::HANDSHAKE;
 
-/// One principal gets 1,024 of them for its requests.
+/// A single principal can use 1,024 of these connections for its requests.
 const CONNECTIONS_MAX: usize = 1280;
 
-/// What answers the requests of a port.
+/// Handles the requests of a port.
 pub trait WebService: Send + Sync + 'static {
     fn answer(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>>;
 
@@ -39,11 +40,12 @@ pub trait WebService: Send + Sync + 'static {
     fn error_type(&self, path: &str) -> &'static str;
 }
 
-/// What serves pages to browsers. It also sees visitors who have not logged in, and shows errors in its own way.
+/// Serves pages to browsers. Unlike a service, it also sees visitors who have not logged in, and renders its own
+/// errors.
 pub trait WebSite: Send + Sync + 'static {
     fn answer(self: Arc<Self>, request: SiteRequest) -> BoxFuture<'static, WebResponse>;
 
-    /// The answer to a request that the listener refuses.
+    /// The response to a request that the listener rejects.
     fn refusal(&self, error: &WebError) -> WebResponse;
 }
 
@@ -65,19 +67,19 @@ pub struct WebListener {
     request_bytes_max: usize,
     connections: Arc<WebConnections>,
     per_ip_max: Box<dyn Fn(IpAddr) -> usize + Send + Sync>,
-    /// One for each request in progress.
+    /// One permit for each request in progress.
     slots: FairPool,
     answers: Mutex<BTreeMap<u16, u64>>,
 }
 
-/// What a port has done.
+/// The statistics of a port.
 pub struct WebFigures {
     pub connections: usize,
-    /// Answers by their status.
+    /// The number of responses by HTTP status.
     pub answers: BTreeMap<u16, u64>,
 }
 
-/// One connection, as its requests see it.
+/// The state of one connection, shared by its requests.
 struct WebClient {
     listener: Arc<WebListener>,
     responder: Responder,
@@ -87,7 +89,7 @@ struct WebClient {
 }
 
 impl WebListener {
-    /// Binds a port; `service` is the client id of its callers. The error is a sentence for the operator.
+    /// Binds a port. `service` is the client id of its callers. The error is a message for the operator.
     pub fn bind<'a>(
         services: &'a Arc<Services>,
         at: &'a HttpAddress,
@@ -101,12 +103,12 @@ impl WebListener {
         Box::pin(self.accept(Responder::Service(service)))
     }
 
-    /// Serves connections of browsers; never returns.
+    /// Serves connections from browsers; never returns.
     pub fn serve_site(self: Arc<Self>, site: Arc<dyn WebSite>, gate: Arc<SiteGate>) -> BoxFuture<'static, ()> {
         Box::pin(self.accept(Responder::Site(site, gate)))
     }
 
-    /// What logs the visitors of this port in. The error is a sentence for the operator.
+    /// Creates the gate that logs in this port's visitors. The error is a message for the operator.
     pub fn gate(&mut self, services: &Services, settings: SiteSettings) -> Result<SiteGate, String> {
         if let Some(url) = &settings.url {
             self.names.hosts.extend(url.origin.split_once("://").map(|(_, host)| without_port(host).to_owned()));
@@ -115,12 +117,12 @@ impl WebListener {
         SiteGate::new(&services.env, (&self.logins, &self.callers), settings, self.address.port())
     }
 
-    /// The address that is bound.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// False if every caller without a certificate is `User:ANONYMOUS`.
+    /// True if authentication is required. Otherwise every caller without a certificate is `User:ANONYMOUS`.
     pub fn needs_login(&self) -> bool {
         self.logins.needs_login()
     }
@@ -163,7 +165,7 @@ impl WebListener {
         })
     }
 
-    /// The URL and who may use it, for the log.
+    /// The URL and whether it requires authentication, for the log.
     pub fn describe(&self) -> String {
         let scheme = if self.allows_plain { "http" } else { "https" };
         let also = if self.allows_plain && self.logins.tls().is_some() { ", https also accepted" } else { "" };
@@ -231,7 +233,7 @@ impl WebClient {
         };
         let status = response.0.status().as_u16();
         *self.listener.answers.lock().entry(status).or_default() += 1;
-        // As on a Kafka listener, each guess of a password costs a connection.
+        // As on a Kafka listener, each password guess costs a connection.
         if status == 401 && has_credentials { response.with_header("connection", "close") } else { response }
     }
 
@@ -276,7 +278,7 @@ impl WebClient {
         Ok(memory.charge(Arc::clone(site).answer(request).await, is_safe)?.keeping(slot))
     }
 
-    /// Keeps a principal from occupying every connection with requests that last.
+    /// Prevents a principal from occupying every connection with long-running requests.
     fn slot(&self, caller: Option<&Caller>) -> Result<Option<FairPermit>, WebError> {
         let take = |caller: &Caller| {
             let busy = || format!("Too many concurrent requests from {} on this port. Try again later", caller.name());

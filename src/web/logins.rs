@@ -1,8 +1,9 @@
-//! Who sent a request, by the logins of the Kafka listeners: Basic for PLAIN and SCRAM, Bearer for OAUTHBEARER, or a
-//! client certificate.
+//! Authenticates HTTP requests with the mechanisms of the Kafka listeners: Basic for PLAIN and SCRAM, Bearer for
+//! OAUTHBEARER, or a client certificate.
 //!
-//! Invariants: a login counts only on a connection that has what its listener demands: TLS, and a certificate. Nobody
-//! is anonymous if any of the listeners asks for a login. Every request is checked against the users of that moment.
+//! Invariants: credentials are accepted only on a connection that meets their listener's requirements for TLS and a
+//! client certificate. There is no anonymous access if any of the listeners requires authentication. Every request is
+//! checked against the current users.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -27,19 +28,19 @@ use ottla_security::scram::{PasswordClaim, ScramCredential, ScramMechanism};
 use ottla_security::tls::TlsServer;
 
 const KEY: &str = "ottla.http.login.listeners";
-/// Most passwords that are remembered as right.
+/// The maximum number of verified passwords that are cached.
 const PROVEN_MAX: usize = 4096;
 const USER_BYTES_MAX: usize = 1024;
 
-/// What a connection has shown.
+/// The TLS state of a connection.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Channel {
     pub is_encrypted: bool,
-    /// The user of its certificate.
+    /// The user named by the client certificate.
     pub certified: Option<String>,
 }
 
-/// A login that has succeeded, and what keeps it valid.
+/// A successful authentication, and the credential that keeps it valid.
 #[derive(Clone)]
 pub(crate) struct ProvenLogin {
     pub principal: Principal,
@@ -56,17 +57,17 @@ pub(crate) enum LoginBasis {
     },
 }
 
-/// What a client shows to log in.
+/// The credentials that a client presents.
 #[derive(Clone, Copy)]
 pub(crate) enum LoginProof<'a> {
-    /// The value of `Authorization`.
+    /// The value of the `Authorization` header.
     Header(&'a [u8]),
     Password {
         user: &'a str,
         password: &'a str,
     },
     Token(&'a str),
-    /// An ID token that the provider has given to the console, whose client id is its audience.
+    /// An ID token that the provider issued to the console. Its audience is the console's client id.
     IdToken {
         token: &'a str,
         client_id: &'a str,
@@ -74,7 +75,7 @@ pub(crate) enum LoginProof<'a> {
 }
 
 impl ProvenLogin {
-    /// True if this mechanism takes such a login.
+    /// True if this mechanism accepts this kind of authentication.
     fn fits(&self, offered: &EnabledMechanism) -> bool {
         match &self.basis {
             LoginBasis::Plain(password) => offered.plain_users.get(&*self.principal.name) == Some(password),
@@ -85,7 +86,7 @@ impl ProvenLogin {
 }
 
 impl LoginProof<'_> {
-    /// The user that is named beside a password.
+    /// The user name that accompanies a password.
     fn user(self) -> Option<String> {
         match self {
             LoginProof::Header(header) => Some(basic(std::str::from_utf8(header).ok()?.split_once(' ')?.1.trim())?.0),
@@ -95,7 +96,7 @@ impl LoginProof<'_> {
     }
 }
 
-/// A Kafka listener whose logins count.
+/// A Kafka listener whose authentication settings the HTTP port uses.
 struct LendingListener {
     name: String,
     tls: Option<Arc<TlsServer>>,
@@ -103,20 +104,20 @@ struct LendingListener {
     has_sasl: bool,
 }
 
-/// The logins of one port.
+/// The authentication state of one port.
 pub(crate) struct WebLogins {
     services: Arc<Services>,
-    /// The first with TLS lends its certificate and its trust store.
+    /// The first listener with TLS provides the port's certificate and trust store.
     listeners: Vec<LendingListener>,
     believes_unsigned: bool,
-    /// Fingerprints of the SCRAM passwords that were right: to derive a key takes milliseconds.
+    /// Fingerprints of verified SCRAM passwords, cached because deriving a key takes milliseconds.
     proven: Mutex<BTreeSet<Vec<u8>>>,
-    /// One key is derived at a time, so that wrong passwords take one core at most.
+    /// Only one key is derived at a time, so that wrong passwords use at most one core.
     deriving: Arc<Semaphore>,
 }
 
 impl LendingListener {
-    /// What a login needs beside itself: TLS, and a certificate.
+    /// Whether authentication also requires TLS, and whether it also requires a client certificate.
     fn demands(&self) -> (bool, bool) {
         (self.needs_login() && self.tls.is_some(), self.has_sasl && self.certificates == ClientCertificates::Required)
     }
@@ -127,7 +128,7 @@ impl LendingListener {
 }
 
 impl WebLogins {
-    /// The error is a sentence for the operator.
+    /// Selects the listeners whose authentication settings apply. The error is a message for the operator.
     pub(crate) fn new(services: &Arc<Services>) -> Result<WebLogins, String> {
         let config = services.config.load();
         let security = &services.logins.settings;
@@ -146,16 +147,17 @@ impl WebLogins {
         if listeners.iter().any(LendingListener::needs_login) {
             listeners.retain(|one| one.has_sasl || one.certificates != ClientCertificates::None);
         }
-        // The listener between brokers is often hidden from the network, and demands less than those of clients.
+        // The inter-broker listener is often hidden from the network, and has weaker requirements than the client
+        // listeners.
         let between_brokers = config.inter_broker_listener();
         let of_others = listeners.iter().filter(|one| one.name != between_brokers).map(LendingListener::demands).min();
         listeners.retain(|one| !named.is_empty() || of_others.is_none_or(|least| one.demands() >= least));
-        // Its certificate is seldom the one that clients trust.
+        // The inter-broker listener's certificate is rarely the one that clients trust.
         listeners.sort_by_key(|one| (one.name == between_brokers, one.certificates == ClientCertificates::None));
         let is_unsigned = |one: &EnabledMechanism| one.token_rules.as_ref().is_some_and(|rules| rules.keys.is_none());
         let believes =
             |one: &LendingListener| security.mechanisms(&one.name).is_some_and(|all| all.iter().any(is_unsigned));
-        // Such a listener may be hidden from the network, and lets everybody be any user.
+        // A listener that accepts unsigned tokens may be hidden from the network, and lets anyone impersonate any user.
         let believes_unsigned = !named.is_empty() || listeners.iter().all(believes);
         let proven = Mutex::default();
         let deriving = Arc::new(Semaphore::new(1));
@@ -166,17 +168,17 @@ impl WebLogins {
         self.listeners.iter().any(LendingListener::needs_login)
     }
 
-    /// True if one of the listeners does without TLS.
+    /// True if any of the listeners does not use TLS.
     pub(crate) fn allows_plain(&self) -> bool {
         self.listeners.iter().any(|listener| listener.tls.is_none())
     }
 
-    /// The TLS of the port.
+    /// The port's TLS configuration.
     pub(crate) fn tls(&self) -> Option<&Arc<TlsServer>> {
         self.listeners.iter().find_map(|listener| listener.tls.as_ref())
     }
 
-    /// True if a connection may log in by a password or a token.
+    /// True if a connection may authenticate with a password or a token.
     pub(crate) fn takes_credentials(&self, channel: &Channel) -> bool {
         self.met_by(channel).any(|listener| listener.has_sasl)
     }
@@ -192,7 +194,7 @@ impl WebLogins {
         }
     }
 
-    /// Checks a password or a token. A refusal comes after a pause.
+    /// Verifies a password or a token. A rejection is returned after a delay.
     pub(crate) async fn prove(
         &self,
         channel: &Channel,
@@ -216,7 +218,8 @@ impl WebLogins {
         }
     }
 
-    /// True unless the user's credential has changed, its token has expired, or this connection takes no such login.
+    /// True unless the user's credential has changed, the token has expired, or this connection does not accept this
+    /// kind of authentication.
     pub(crate) fn holds(&self, login: &ProvenLogin, channel: &Channel) -> bool {
         let is_current = match &login.basis {
             LoginBasis::Plain(_) => true,
@@ -234,7 +237,7 @@ impl WebLogins {
         self.mechanisms_of(self.met_by(channel))
     }
 
-    /// The rules of the first listener that checks signed tokens.
+    /// The validation rules of the first listener that verifies signed tokens.
     pub(crate) fn token_rules(&self) -> Option<Arc<TokenRules>> {
         let rules = self.mechanisms_of(self.listeners.iter()).into_iter().filter_map(|one| one.token_rules);
         rules.into_iter().find(|rules| rules.keys.is_some())
@@ -246,7 +249,7 @@ impl WebLogins {
         offered.flat_map(|mechanisms| mechanisms.to_vec()).collect()
     }
 
-    /// The listeners whose demands a connection meets.
+    /// The listeners whose requirements a connection meets.
     fn met_by(&self, channel: &Channel) -> impl Iterator<Item = &LendingListener> {
         self.listeners.iter().filter(move |listener| {
             let has_certificate = channel.certified.is_some() && self.lends_tls(listener);
@@ -259,7 +262,7 @@ impl WebLogins {
         listener.tls.as_ref().zip(self.tls()).is_some_and(|(its, used)| Arc::ptr_eq(its, used))
     }
 
-    /// The error is for the log, as are those of the two below.
+    /// Authenticates with an `Authorization` header. The error is for the log, as are those of the next two methods.
     async fn by_header(&self, offered: &[EnabledMechanism], header: &[u8]) -> Result<ProvenLogin, String> {
         let header = std::str::from_utf8(header).unwrap_or_default();
         match header.split_once(' ').map(|(scheme, proof)| (scheme.to_ascii_lowercase(), proof.trim())) {
@@ -334,7 +337,7 @@ impl WebLogins {
         if let Some(basis) = known() {
             return Some(basis);
         }
-        // The work keeps its turn, also if the client has gone.
+        // The blocking task holds the permit, even if the client has disconnected.
         let derive = move || (claims.into_iter().find(|(claim, _)| claim.is_right()), turn);
         let (right, _turn) = self.services.env.blocking(derive).await;
         let (right, basis) = right?;
@@ -356,7 +359,7 @@ impl WebLogins {
     }
 }
 
-/// User and password of Basic. Some clients send them in Latin-1.
+/// Decodes the user name and password of Basic authentication. Some clients send them in Latin-1.
 fn basic(proof: &str) -> Option<(String, String)> {
     let bytes = BASE64.decode(proof.trim_end_matches('=')).ok()?;
     let text =

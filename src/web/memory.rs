@@ -1,8 +1,8 @@
-//! The memory for HTTP work, which all services of a node take from one pool.
+//! The memory pool for HTTP requests, shared by all services of a node.
 //!
-//! Invariants: work reserves before it allocates, and a response is counted until it is written to the socket. Work
-//! that can never fit gets 413, and work that does not fit within a short wait gets 429. Small amounts are not counted,
-//! because the number of connections bounds them.
+//! Invariants: a request reserves memory before it allocates, and a response is counted until it is written to the
+//! socket. A request that can never fit gets status 413, and one that does not fit after a short wait gets 429. Small
+//! amounts are not counted, because the connection limit bounds them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use ottla_base::phrases::byte_size;
 
 pub(crate) const UNCOUNTED_BYTES: usize = 64 << 10;
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(3);
-/// A parsed JSON value with its key, and the spare capacity of its list.
+/// The memory of one parsed JSON value, including its key and the spare capacity of its list.
 const VALUE_BYTES: usize = 128;
 /// The parser rejects a text with more values.
 const VALUES_MAX: usize = 4_000_000;
-/// What an object costs in addition if it is a record: its outcome, and its part of the response.
+/// The additional memory of an object that is a record: its result, and its part of the response.
 const RECORD_BYTES: usize = 384;
 const RECORDS_MAX: usize = 100_000;
 
@@ -33,7 +33,7 @@ pub struct HttpMemory {
     owner: Arc<str>,
 }
 
-/// Bytes that keep their reservation.
+/// Bytes that hold on to their memory reservation.
 struct ReservedBytes<B, P> {
     bytes: B,
     _permit: P,
@@ -44,7 +44,7 @@ impl HttpMemory {
         HttpMemory { env: env.clone(), owner: Arc::clone(owner) }
     }
 
-    /// What all clients share that have not logged in.
+    /// The share that all unauthenticated clients use together.
     pub(crate) fn of_guests(env: &Env) -> HttpMemory {
         HttpMemory::new(env, &"guests".into())
     }
@@ -54,13 +54,13 @@ impl HttpMemory {
         self.reserve_within(bytes, WAIT_MAX).await
     }
 
-    /// As [`HttpMemory::reserve`], for a stream that has begun and should rather slow down than fail.
+    /// Like [`HttpMemory::reserve`], for a stream that has already started and should slow down rather than fail.
     pub async fn reserve_within(&self, bytes: usize, wait: Duration) -> Result<FairPermit, WebError> {
         let mut permit = self.empty_permit();
         self.resize(&mut permit, bytes, wait).await.map(|()| permit)
     }
 
-    /// Runs `work` off the async threads, within this principal's share of those for HTTP.
+    /// Runs `work` off the async threads, within this principal's share of the blocking threads for HTTP.
     pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         fair_blocking(&self.env, &self.owner, work).await
     }
@@ -86,8 +86,8 @@ impl HttpMemory {
         self.env.timeout(wait, permit.resize(bytes)).await.ok_or_else(|| self.exhausted())
     }
 
-    /// Counts a response until it is sent. That to a request without effect is dropped if it does not fit, unless the
-    /// principal holds nothing else.
+    /// Counts a response against the pool until it is sent. The response to a request without side effects is dropped
+    /// if it does not fit, unless the principal holds no other memory.
     pub(crate) fn charge(&self, response: WebResponse, is_safe: bool) -> Result<WebResponse, WebError> {
         let mut permit = self.empty_permit();
         if let Some(bytes) = response.0.body().size_hint().exact().map(|bytes| bytes as usize) {
@@ -129,18 +129,18 @@ impl HttpMemory {
     }
 }
 
-/// About the memory that a JSON text takes when it is parsed and its records are produced, without its strings.
+/// Estimates the memory needed to parse a JSON text and produce its records, excluding its strings.
 pub fn json_cost(json: &[u8]) -> usize {
     let (values, objects) = count_json(json);
     VALUE_BYTES * values + RECORD_BYTES * RECORDS_MAX.min(objects)
 }
 
-/// The same for parsing alone.
+/// Estimates the memory needed only to parse a JSON text, excluding its strings.
 pub fn json_tree_cost(json: &[u8]) -> usize {
     VALUE_BYTES * count_json(json).0
 }
 
-/// The values, and the objects among them.
+/// Counts the JSON values, and how many of them are objects.
 fn count_json(json: &[u8]) -> (usize, usize) {
     let mut values = 0;
     let mut objects = 0;

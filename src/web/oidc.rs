@@ -1,7 +1,7 @@
-//! The console as a client of the identity provider: the code flow with PKCE (RFC 6749, RFC 7636).
+//! The console's OIDC client: the authorization code flow with PKCE (RFC 6749, RFC 7636).
 //!
-//! Invariants: the provider is the one whose tokens a Kafka listener takes, and is trusted as it is there. This file
-//! believes nothing of a token: the rules of that listener judge it.
+//! Invariants: the identity provider is the one whose tokens a Kafka listener accepts, and it is trusted in the same
+//! way. This file trusts nothing in a token; that listener's rules validate it.
 
 use std::sync::Arc;
 
@@ -18,27 +18,27 @@ use ottla_security::bearer::{TokenRules, code_challenge};
 use ottla_security::identity_provider::form_encoded;
 use ottla_security::web_access::{WebAccess, basic_login};
 
-/// The first pause and the total time of the retries of a refresh.
+/// The initial delay and the total time for retrying a token refresh.
 const REFRESH_RETRY_MS: (i64, i64) = (100, 1000);
 
-/// What the provider knows of the console.
+/// The console's client registration at the provider.
 pub struct OidcClient {
     pub id: String,
     /// `None` for a public client.
     pub secret: Option<Secret>,
     pub scope: String,
-    /// True if the ID token names the user even where the access token is a JWT.
+    /// True if the ID token identifies the user even when the access token is a JWT.
     pub prefers_id_token: bool,
 }
 
-/// What a session has from the provider. Locked during a refresh, because a provider may take the second use of a
-/// refresh token for theft.
+/// A session's tokens from the provider. Locked during a refresh, because a provider may treat a second use of a
+/// refresh token as theft.
 pub(crate) type ProviderGrant = Arc<tokio::sync::Mutex<GrantedTokens>>;
 
 #[derive(Default)]
 pub(crate) struct GrantedTokens {
     pub refresh_token: Option<Secret>,
-    /// Names the session at the provider in a logout.
+    /// Identifies the session to the provider at logout.
     pub id_token: Option<Secret>,
     /// When the last refresh ended, with or without success.
     pub refreshed: Option<Instant>,
@@ -49,7 +49,7 @@ pub(crate) struct OidcProvider {
     client: OidcClient,
     issuer: String,
     access: WebAccess,
-    /// Asked for at the first login.
+    /// Discovered at the first login.
     endpoints: Mutex<Option<OidcEndpoints>>,
 }
 
@@ -61,7 +61,7 @@ struct OidcEndpoints {
     end_session_endpoint: Option<String>,
 }
 
-/// What the provider gives for a code or a refresh token.
+/// The tokens that the provider issues for an authorization code or a refresh token.
 #[derive(Deserialize)]
 pub(crate) struct IssuedTokens {
     access_token: String,
@@ -90,7 +90,7 @@ impl GrantedTokens {
 }
 
 impl OidcProvider {
-    /// The error is a sentence for the operator.
+    /// Creates the client for the provider of `rules`. The error is a message for the operator.
     pub(crate) fn new(env: &Env, client: OidcClient, rules: Option<&TokenRules>) -> Result<OidcProvider, String> {
         const KEY: &str = "ottla.console.oidc.client.id";
         let keys = rules.and_then(|rules| rules.keys.as_ref());
@@ -99,12 +99,12 @@ impl OidcProvider {
         let issuer = issuer.ok_or(format!(
             "{KEY} requires sasl.oauthbearer.expected.issuer to be set to the identity provider's URL"
         ))?;
-        // A person is waiting, and a code counts once.
+        // No retries: a user is waiting, and an authorization code can be used only once.
         let access = keys.access.clone().retrying(0, 0);
         Ok(OidcProvider { env: env.clone(), client, issuer, access, endpoints: Mutex::default() })
     }
 
-    /// The provider's login page, which sends the browser to `redirect` with `state` and a code.
+    /// The provider's login page, which redirects the browser to `redirect` with `state` and an authorization code.
     pub(crate) async fn login_url(&self, redirect: &str, state: &str, verifier: &str) -> Result<String, String> {
         let page = self.endpoints().await?.authorization_endpoint;
         let query = form(&[
@@ -119,7 +119,8 @@ impl OidcProvider {
         Ok(with_query(&page, &query))
     }
 
-    /// The page that ends the provider's own session, and sends the browser to `redirect`; `None` if it has none.
+    /// The provider's logout page, which ends its own session and redirects the browser to `redirect`; `None` if it has
+    /// none.
     pub(crate) fn logout_url(&self, granted: &GrantedTokens, redirect: &str) -> Option<String> {
         let page = self.endpoints.lock().as_ref()?.end_session_endpoint.clone()?;
         let hint = granted.id_token.as_ref().map(|token| String::from_utf8_lossy(&token.0));
@@ -128,7 +129,7 @@ impl OidcProvider {
         Some(with_query(&page, &form(&fields)))
     }
 
-    /// The token that names the user. `None` if that is the ID token, and the provider has sent none.
+    /// The token that identifies the user. `None` if that is the ID token and the provider did not send one.
     pub(crate) fn proof<'a>(&'a self, issued: &'a IssuedTokens) -> Option<LoginProof<'a>> {
         let is_opaque = issued.access_token.split('.').count() != 3;
         match is_opaque || self.client.prefers_id_token {
@@ -181,7 +182,7 @@ impl OidcProvider {
 
     async fn ask<T: DeserializeOwned>(&self, access: &WebAccess, request: &WebRequest<'_>) -> Result<T, String> {
         let body = web::send(&self.env, access, request).await.map_err(|why| format!("{}: {why}", request.url))?;
-        // The message of the parser may quote a token.
+        // The parser's error message may quote a token.
         serde_json::from_slice(&body).map_err(|_| format!("{}: invalid OIDC response", request.url))
     }
 }

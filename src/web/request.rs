@@ -1,6 +1,6 @@
-//! A request as a service sees it: path, query, headers, and a body that is read within bounds.
+//! An HTTP request as a service sees it: path, query, headers, and a body with a size limit.
 //!
-//! Invariant: a body is read whole only after the memory for handling it is reserved.
+//! Invariant: a body is read in full only after the memory for handling it has been reserved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,43 +17,43 @@ use crate::server::IncomingBody;
 use ottla_base::memory::FairPermit;
 use ottla_security::acl::{Operation, ResourceType};
 
-/// How long a body that is read whole may take, with the wait for memory.
+/// The timeout for reading a whole body, including the wait for memory.
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// After such a pause, an upload keeps only the memory for what it has sent.
+/// After stalling for this long, an upload keeps only the memory for the bytes that it has sent.
 const STALL: Duration = Duration::from_millis(250);
-/// A body, its parsed and its decoded form, and the batch that is made of it.
+/// The copies of a body in memory: the body itself, its parsed form, its decoded form, and the batch built from it.
 const COPIES: usize = 4;
-/// The most segments and parameters in an address. Each takes memory that is not reserved.
+/// The maximum number of path segments and query parameters in a URL. Each uses memory that is not reserved.
 const ADDRESS_PARTS_MAX: usize = 1000;
 
-/// A request whose caller has logged in; for a site, one of a visitor who need not have.
+/// A request from an authenticated caller or, for a site, from a visitor who may not be logged in.
 pub struct ServedRequest<C = Caller> {
     pub method: Method,
-    /// The segments, each decoded after the path was split; a closing slash adds none.
+    /// The path segments, each decoded after splitting. A trailing slash adds no segment.
     pub path: Vec<String>,
     pub query: WebQuery,
     pub caller: C,
     pub body: RequestBody,
-    /// False for HTTP/1.0, in which a stream that fails looks like one that is complete.
+    /// Whether chunked encoding is available. False for HTTP/1.0, where a failed stream looks like a complete one.
     pub has_chunks: bool,
     headers: HeaderMap,
     is_encrypted: bool,
 }
 
-/// The parameters behind the path, decoded.
+/// The decoded query parameters.
 #[derive(Clone, Default, Debug)]
 pub struct WebQuery(Vec<(String, String)>);
 
-/// The body of a request; nothing of it is read before a service asks.
+/// The body of a request. Nothing is read until a service requests it.
 pub struct RequestBody {
     incoming: IncomingBody,
     memory: HttpMemory,
     bytes_max: usize,
     /// The error for a body above `bytes_max`.
     too_large: Box<dyn Fn() -> WebError + Send + Sync>,
-    /// For the part of a stream that is being read.
+    /// The reservation for the part of a stream that is being read.
     held: FairPermit,
-    /// For a whole body. The bytes share it, because work on them may outlast a request that is abandoned.
+    /// The reservation for a whole body. The bytes share it, because work on them may outlive an abandoned request.
     whole: Option<Arc<FairPermit>>,
 }
 
@@ -72,12 +72,12 @@ impl<C> ServedRequest<C> {
         })
     }
 
-    /// True if there is a header of this name.
+    /// True if the request has a header with this name.
     pub fn has_header(&self, name: &str) -> bool {
         self.headers.contains_key(name)
     }
 
-    /// The first header of this name, if it is ASCII.
+    /// The first header with this name, if its value is ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -87,12 +87,12 @@ impl<C> ServedRequest<C> {
         cookie(&self.headers, name)
     }
 
-    /// The type of the body, in lower case and without parameters.
+    /// The body's content type, in lower case and without parameters.
     pub fn content_type(&self) -> Option<String> {
         Some(self.header("content-type")?.split(';').next()?.trim().to_ascii_lowercase())
     }
 
-    /// The offered type that `Accept` prefers; of equal ones the first.
+    /// The offered type that `Accept` prefers. In a tie, the first one wins.
     pub fn accepted<'a>(&self, offered: &[&'a str]) -> Result<&'a str, WebError> {
         let headers = self.headers.get_all("accept").into_iter().filter_map(|value| value.to_str().ok());
         let chosen = preferred(headers.flat_map(|value| value.split(',')), offered);
@@ -106,7 +106,7 @@ impl<C> ServedRequest<C> {
 }
 
 impl WebQuery {
-    /// The parameters of a query string.
+    /// Parses a query string.
     pub fn parse(query: &str) -> WebQuery {
         let decoded = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
@@ -114,7 +114,7 @@ impl WebQuery {
         WebQuery(pairs.map(|(name, value)| (decoded(name), decoded(value))).collect())
     }
 
-    /// Every parameter with its value, in their order.
+    /// All parameters with their values, in order.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
@@ -129,18 +129,18 @@ impl WebQuery {
         self.0.iter().filter(move |(other, _)| other == name).map(|(_, value)| value.as_str())
     }
 
-    /// True for `true` in any case, as in Java.
+    /// True if the parameter is `true`, ignoring case, as in Java.
     pub fn flag(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// A whole number; `None` if the parameter is absent or empty.
+    /// Parses a parameter as an integer; `None` if it is absent or empty.
     pub fn number(&self, name: &str) -> Result<Option<i64>, WebError> {
         let refused = |text| WebError::new(400, format!("The query parameter {name} must be a number, not '{text}'"));
         self.get(name).filter(|text| !text.is_empty()).map(|text| text.parse().map_err(|_| refused(text))).transpose()
     }
 
-    /// Puts `value` in the place of a parameter's values.
+    /// Replaces all values of a parameter with `value`.
     pub fn set(&mut self, name: &str, value: String) {
         self.0.retain(|(other, _)| other != name);
         self.0.push((name.to_owned(), value));
@@ -153,8 +153,8 @@ impl RequestBody {
         RequestBody { incoming, memory: memory.clone(), bytes_max, too_large, held: memory.empty_permit(), whole: None }
     }
 
-    /// All of the body. `cost` is the memory for handling it, besides its copies. All is reserved until both the
-    /// request and the bytes are dropped.
+    /// Reads the whole body. `cost` estimates the memory for handling it, in addition to its copies. The memory stays
+    /// reserved until both the request and the bytes are dropped.
     pub async fn whole(&mut self, cost: fn(&[u8]) -> usize) -> Result<Bytes, WebError> {
         let env = self.memory.env().clone();
         let mut permit = self.memory.empty_permit();
@@ -166,19 +166,19 @@ impl RequestBody {
         };
         let needed = COPIES * body.len() + cost;
         if needed > UNCOUNTED_BYTES && !permit.try_resize(needed) {
-            // Uploads that wait with all that they have reserved would block each other.
+            // Uploads that kept their whole reservation while waiting would block each other.
             permit.force(permit.amount().min(body.len()));
             self.memory.resize(&mut permit, needed, WAIT_MAX).await?;
         }
         Ok(with_permit(body, Arc::clone(self.whole.insert(Arc::new(permit)))))
     }
 
-    /// The next piece of a body of any length; `None` at its end.
+    /// The next chunk of a body of any length; `None` at the end.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, WebError> {
         self.incoming.chunk().await
     }
 
-    /// Most bytes of a whole body.
+    /// The maximum size of a body that is read in full.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
@@ -191,8 +191,8 @@ impl RequestBody {
         }
     }
 
-    /// Rejects a large body unread if the caller may not write to `topic`. A small one is still read, because the
-    /// protocol reports the denial for each record.
+    /// Rejects a large body without reading it if the caller may not write to `topic`. A small body is still read,
+    /// because the protocol reports the denial for each record.
     pub fn require_write(&mut self, caller: &Caller, topic: &str) {
         if self.bytes_max > UNCOUNTED_BYTES && !caller.may_see(Operation::Write, ResourceType::Topic, topic) {
             let caller = caller.clone();
@@ -207,13 +207,14 @@ impl RequestBody {
         }
     }
 
-    /// Reserves memory for `bytes` of a stream, in place of what was reserved before. Safe to cancel.
+    /// Reserves memory for `bytes` of a stream, replacing the previous reservation. Safe to cancel.
     pub async fn hold(&mut self, bytes: usize) -> Result<(), WebError> {
         self.check_size(bytes)?;
         self.memory.resize(&mut self.held, bytes, WAIT_MAX).await
     }
 
-    /// Waits for memory while it holds none, so that concurrent uploads do not starve each other.
+    /// Reads the whole body. It waits for memory while holding none, so that concurrent uploads do not starve each
+    /// other.
     async fn collect(&mut self, permit: &mut FairPermit) -> Result<Vec<u8>, WebError> {
         let announced = self.incoming.announced_bytes();
         self.check_size(announced)?;
@@ -265,7 +266,7 @@ pub(crate) fn scheme(headers: &HeaderMap, is_encrypted: bool) -> &'static str {
 
 /// The value of a cookie.
 pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    // Other programs on this host share its cookies, and theirs need not be ASCII.
+    // Other applications on this host share its cookies, and their cookies may not be ASCII.
     let pairs = headers.get_all("cookie").into_iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(|pair| std::str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('=')).next()
 }
@@ -276,7 +277,7 @@ fn segments(path: &str) -> Result<Vec<String>, WebError> {
         Ok(text) => Ok(text.into_owned()),
         Err(_) => Err(WebError::new(400, "The URL path is not valid UTF-8")),
     };
-    // Clients whose URL ends in a slash send two at the front.
+    // Clients whose base URL ends in a slash send two leading slashes.
     path.trim_start_matches('/').split_terminator('/').map(decoded).collect()
 }
 

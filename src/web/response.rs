@@ -1,4 +1,4 @@
-//! What a service answers: a body, a stream, or an error in Confluent's form.
+//! A service's response: a body, a stream, or an error in Confluent's format.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use serde::Serialize;
 
 pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, String>;
 
-/// A refusal, sent as `{"error_code": code, "message": message}`.
+/// An error response, sent as `{"error_code": code, "message": message}`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct WebError {
     #[serde(skip)]
@@ -23,7 +23,7 @@ pub struct WebError {
     pub message: String,
 }
 
-/// The answer to a request.
+/// The response to a request.
 pub struct WebResponse(pub(crate) Response<ResponseBody>);
 
 /// See [`WebResponse::irrevocable`].
@@ -53,7 +53,7 @@ impl WebResponse {
             .with_status(status)
     }
 
-    /// Status 200 with a value as JSON.
+    /// A response with status 200 and a JSON body.
     pub fn json(content_type: &'static str, value: &impl Serialize) -> WebResponse {
         WebResponse::new(200, content_type, serde_json::to_vec(value).expect("an answer has only text as keys"))
     }
@@ -62,12 +62,13 @@ impl WebResponse {
         WebResponse(Response::default()).with_status(status)
     }
 
-    /// Status 200 at once, and then `chunks`, which is polled only while the client reads.
+    /// Sends status 200 immediately, and then `chunks`, which is polled only while the client is reading.
     pub fn stream(content_type: &'static str, chunks: impl Stream<Item = Bytes> + Send + 'static) -> WebResponse {
         WebResponse::fallible_stream(content_type, chunks.map(Ok))
     }
 
-    /// As [`WebResponse::stream`]. An error breaks the connection, so that the client takes no part for the whole.
+    /// Like [`WebResponse::stream`], but an error aborts the connection, so that the client does not mistake a partial
+    /// body for a complete one.
     pub fn fallible_stream(
         content_type: &'static str,
         chunks: impl Stream<Item = Result<Bytes, String>> + Send + 'static,
@@ -88,18 +89,18 @@ impl WebResponse {
         self
     }
 
-    /// Marks the response to a GET that has had an effect, so that it is sent even if memory is short.
+    /// Marks the response to a GET that had side effects, so that it is sent even if memory is low.
     pub fn irrevocable(mut self) -> WebResponse {
         self.0.extensions_mut().insert(IrrevocableResponse);
         self
     }
 
-    /// True if the body is in memory, and no stream.
+    /// True if the body is in memory rather than a stream.
     pub(crate) fn is_whole(&self) -> bool {
         self.0.body().size_hint().exact().is_some()
     }
 
-    /// Keeps `guard` for as long as a stream lasts.
+    /// Keeps `guard` alive for as long as the body is streaming.
     pub(crate) fn keeping(self, guard: impl Send + 'static) -> WebResponse {
         if self.is_whole() {
             return self;
@@ -110,7 +111,7 @@ impl WebResponse {
     fn typed(content_type: &'static str, body: ResponseBody) -> WebResponse {
         let mut response = Response::new(body);
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-        // Bodies hold the text of users, which a browser must never take for a page.
+        // Bodies contain user-supplied text, which a browser must never interpret as a web page.
         response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         WebResponse(response)
     }

@@ -1,19 +1,19 @@
-//! A table of routes, and the row that fits a request.
+//! Routing tables, and the lookup of the route that matches a request.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::request::ServedRequest;
 use crate::response::WebError;
 
-/// One row of a service's table.
+/// One row of a service's routing table.
 pub struct WebRoute<H> {
     pub method: &'static str,
-    /// Such as `/topics/{topic}/partitions`. A parameter is a whole segment, and never empty.
+    /// A path pattern, such as `/topics/{topic}/partitions`. A parameter is a whole segment, and is never empty.
     pub path: &'static str,
     pub handler: H,
 }
 
-/// The first row that fits a request, and its parameters. HEAD gets the row of GET, and hyper omits the body.
+/// The first route that matches a request, and its path parameters. HEAD uses the GET route, and hyper omits the body.
 pub fn route<'r, H>(
     routes: &'r [WebRoute<H>],
     request: &ServedRequest,
@@ -21,7 +21,7 @@ pub fn route<'r, H>(
     route_of(routes, request.method.as_str(), &request.path)
 }
 
-/// As [`route`], for a method and the segments of a path.
+/// Like [`route`], but takes a method and path segments.
 pub fn route_of<'r, H>(
     routes: &'r [WebRoute<H>],
     method: &str,
@@ -38,7 +38,7 @@ pub fn route_of<'r, H>(
     Ok((found, parameters.map(|(_, given)| given.clone()).collect()))
 }
 
-/// A name as one segment of a path.
+/// Percent-encodes a name as one path segment.
 pub fn encode_segment(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()

@@ -1,4 +1,5 @@
-//! The HTTP/1.1 server of every port: the services, the metrics listener, and the faults of `ottla dev`.
+//! The HTTP/1.1 server behind every port: the services, the metrics listener, and the fault injection API of
+//! `ottla dev`.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -25,20 +26,20 @@ use crate::request::{RequestBody, ServedRequest};
 use crate::response::{WebError, WebResponse};
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
 
-/// What a connection buffers in each direction. The head of a request must fit.
+/// A connection's buffer size in each direction. The request line and headers must fit in it.
 pub(crate) const BUFFER_BYTES_MAX: usize = 128 << 10;
-/// Of a port without logins.
+/// The connection limit of a port without authentication.
 const PLAIN_CONNECTIONS_MAX: usize = 128;
-/// Pause after an accept that failed: the process may have no file descriptor left.
+/// The delay after a failed accept; the process may have run out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a client may go on sending after the last response. To close at once would reset the connection, and the
+/// How long a client may keep sending after the last response. Closing immediately would reset the connection, and the
 /// client could not read why its request was rejected.
 const LINGER: Duration = Duration::from_secs(2);
 /// Limits for reading a body that its service has left unread.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const DISCARDED_BYTES_MAX: usize = 1 << 20;
 
-/// A request to a port without logins.
+/// A request to a port without authentication.
 pub type PlainRequest = ServedRequest<()>;
 
 type ConnectionServer<'a> =
@@ -46,11 +47,11 @@ type ConnectionServer<'a> =
 
 type TaskSpawner = fn(&Env, BoxFuture<'static, ()>) -> JoinHandle<()>;
 
-/// The bytes of a body. Shared by the request and the connection, which reads what the service has left.
+/// An incoming request body. Shared by the request and the connection, which drains whatever the service left unread.
 #[derive(Clone)]
 pub(crate) struct IncomingBody(Arc<Mutex<Incoming>>);
 
-/// Serves a port without TLS and logins; never returns.
+/// Serves a port without TLS or authentication; never returns.
 pub fn serve_plain(
     env: Env,
     socket: Box<dyn Listener>,
@@ -78,7 +79,7 @@ pub fn serve_plain(
     })
 }
 
-/// Runs `serve` for each connection, until it ends, is idle or has to make way; never returns.
+/// Accepts connections, and runs `serve` for each until it closes, becomes idle or is evicted. Never returns.
 pub(crate) async fn accept(
     (env, spawn): (&Env, TaskSpawner),
     socket: &dyn Listener,
@@ -132,7 +133,7 @@ pub(crate) async fn speak(
         async move {
             let mut response = answering.await;
             if response.is_whole() && !body.discard(&env).await {
-                // Else the client would send its next request into a connection that is closing.
+                // Otherwise the client would send its next request on a connection that is closing.
                 response.0.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response.keeping(in_progress).0)
@@ -147,7 +148,7 @@ pub(crate) async fn speak(
 }
 
 impl IncomingBody {
-    /// The next piece; `None` at the end. Safe to cancel.
+    /// The next chunk; `None` at the end. Safe to cancel.
     pub(crate) async fn chunk(&self) -> Result<Option<Bytes>, WebError> {
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut *self.0.lock()).poll_frame(cx)).await {
             let frame = frame.map_err(|why| WebError::new(400, format!("Could not read the request body: {why}")))?;
@@ -158,12 +159,13 @@ impl IncomingBody {
         Ok(None)
     }
 
-    /// What is left of `Content-Length`; 0 without one.
+    /// The remaining bytes according to `Content-Length`; 0 without that header.
     pub(crate) fn announced_bytes(&self) -> usize {
         usize::try_from(self.0.lock().size_hint().lower()).unwrap_or(usize::MAX)
     }
 
-    /// Reads and drops the rest, so that the connection can take another request; false if that is much or slow.
+    /// Reads and discards the rest of the body, so that the connection can serve another request. Returns false if the
+    /// rest is too large or too slow.
     async fn discard(&self, env: &Env) -> bool {
         if self.0.lock().is_end_stream() {
             return true;

@@ -1,7 +1,8 @@
-//! The logins that browsers keep in a cookie. Pure.
+//! Browser login sessions, identified by a cookie. Pure.
 //!
-//! Invariants: at most [`SESSIONS_MAX`]. A further one ends the oldest session of the user that has the most, so that
-//! one user's logins end no other's. Sessions are kept by the hash of their id: no comparison sees the id itself.
+//! Invariants: there are at most [`SESSIONS_MAX`] sessions. At the limit, a new session evicts the oldest session of
+//! the user who has the most, so that one user's logins do not end another user's sessions. Sessions are keyed by the
+//! hash of their id, so the id itself is never compared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,7 +53,7 @@ impl BrowserSessions {
         session.grant.clone().filter(|_| now_ms + RENEWAL_LEAD_MS >= expires_ms)
     }
 
-    /// A session keeps its user and its end.
+    /// Replaces a session's login. The session keeps its user and its expiry time.
     pub(crate) fn renew(&mut self, id: &str, login: ProvenLogin) {
         let session = self.open.get_mut(&code_challenge(id));
         if let Some(session) = session.filter(|session| session.login.principal.name == login.principal.name) {
@@ -60,7 +61,7 @@ impl BrowserSessions {
         }
     }
 
-    /// Returns the grant of the session.
+    /// Ends a session and returns its grant.
     pub(crate) fn end(&mut self, id: &str) -> Option<ProviderGrant> {
         self.open.remove(&code_challenge(id))?.grant
     }

@@ -1,7 +1,7 @@
-//! A person in a browser: who they are, how they log in and out, and the cookies that carry this.
+//! Browser users: their identity, login and logout, and the cookies involved.
 //!
-//! Invariants: a session is checked against the users of that moment with every request, and counts only on a
-//! connection that could have begun it. A visitor who comes by a link on another site has no caller.
+//! Invariants: on every request, a session is checked against the current users, and is valid only on a connection that
+//! could have started it. A visitor who follows a link from another site has no caller.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use ottla_base::env::Env;
 use ottla_config::PublicUrl;
 use ottla_security::sasl::SaslMechanism;
 
-/// How long a person may take at the identity provider.
+/// How long a user may take to log in at the identity provider.
 const PROVIDER_SECONDS_MAX: u32 = 600;
 /// How long a refresh extends a session if the provider states no lifetime.
 const ASSUMED_LIFETIME_MS: i64 = 300_000;
 
-/// A request for a page. Its path lacks the prefix of the site.
+/// A request for a page. Its path does not include the site's prefix.
 pub type SiteRequest = ServedRequest<Visitor>;
 
 /// How a site is reached, and how its visitors log in.
@@ -38,7 +38,7 @@ pub struct SiteSettings {
     pub oidc: Option<OidcClient>,
 }
 
-/// What the visitors of one port share.
+/// State shared by the visitors of one port.
 pub struct SiteGate {
     env: Env,
     logins: Arc<WebLogins>,
@@ -46,30 +46,30 @@ pub struct SiteGate {
     url: Option<PublicUrl>,
     provider: Option<OidcProvider>,
     sessions: Mutex<BrowserSessions>,
-    /// Part of the name of each cookie, because browsers keep one set of them for all ports of a host.
+    /// Included in each cookie's name, because browsers share cookies across all ports of a host.
     port: u16,
 }
 
 /// The sender of a request for a page.
 pub struct Visitor {
-    /// `None` until the visitor has logged in, if that is needed.
+    /// `None` until the visitor has logged in, if a login is required.
     pub caller: Option<Caller>,
-    /// What goes before a path of the site in a link; it ends in a slash. Without a public URL it is relative, so that
-    /// a proxy may add any prefix.
+    /// The prefix for the site's paths in links, ending in a slash. Without a public URL it is relative, so that a
+    /// proxy may add any prefix.
     pub root: String,
-    /// True if the visitor has followed a link on another site, so that the browser has kept the session back.
+    /// True if the visitor followed a link from another site, so that the browser withheld the session cookie.
     pub is_from_elsewhere: bool,
     gate: Arc<SiteGate>,
     channel: Channel,
     peer: SocketAddr,
     /// Scheme, host and port, as the browser sees them.
     origin: String,
-    /// The id in the cookie, which may be that of no valid session.
+    /// The session id from the cookie, which may not belong to a valid session.
     session: Option<String>,
     has_session: bool,
 }
 
-/// The logins that a visitor can use on this connection. A certificate needs no page.
+/// The login methods that a visitor can use on this connection. A client certificate needs no login page.
 #[derive(Clone, Copy, Debug)]
 pub struct LoginWays {
     pub by_password: bool,
@@ -96,7 +96,7 @@ impl SiteGate {
         })
     }
 
-    /// The visitor of a request. Only a wrong `Authorization` is refused.
+    /// Identifies the visitor of a request. Only an invalid `Authorization` header is rejected.
     pub(crate) async fn admit(
         self: &Arc<Self>,
         head: &Parts,
@@ -118,7 +118,7 @@ impl SiteGate {
             return Ok(visitor);
         }
         let authorization = head.headers.get("authorization").map(|value| value.as_bytes());
-        // A proxy with a login of its own may pass its header on.
+        // Check the session first, because a proxy with its own authentication may forward its `Authorization` header.
         visitor.session = cookie(&head.headers, &visitor.cookie_name("session")).map(str::to_owned);
         if let Some(id) = visitor.session.clone() {
             let gate = Arc::clone(self);
@@ -147,7 +147,7 @@ impl SiteGate {
             let gate = Arc::clone(&self);
             let id = id.clone();
             let channel = channel.clone();
-            // In a task, because a request that is abandoned would lose the next refresh token.
+            // Refresh in a separate task, because an abandoned request would otherwise lose the new refresh token.
             let refresh = self.env.spawn(async move {
                 let mut granted = grant.lock().await;
                 if granted.refreshed.is_none_or(|ended| ended < began) {
@@ -163,7 +163,8 @@ impl SiteGate {
         login.filter(|login| self.logins.holds(login, &channel))
     }
 
-    /// After a failure the session keeps its refresh token, and the next request tries again.
+    /// Refreshes a session's tokens. After a failure the session keeps its refresh token, and the next request tries
+    /// again.
     async fn refresh(
         &self,
         id: &str,
@@ -187,7 +188,7 @@ impl SiteGate {
         Ok(())
     }
 
-    /// The segments of the public prefix, if the proxy has left it in `path`.
+    /// The number of segments in the public prefix, if the proxy has left it in `path`; otherwise 0.
     pub(crate) fn prefix_segments(&self, path: &str) -> usize {
         let prefix = self.prefix();
         let has_prefix = path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -227,28 +228,28 @@ impl Visitor {
         self.has_session
     }
 
-    /// Begins a session; returns its `Set-Cookie`.
+    /// Starts a session, and returns its `Set-Cookie` header.
     pub async fn log_in(&self, user: &str, password: &str) -> Result<String, WebError> {
         Ok(self.begin(self.prove(LoginProof::Password { user, password }).await?, None))
     }
 
-    /// As [`Visitor::log_in`], until the token expires.
+    /// Like [`Visitor::log_in`], but with a token. The session lasts until the token expires.
     pub async fn log_in_by_token(&self, token: &str) -> Result<String, WebError> {
         Ok(self.begin(self.prove(LoginProof::Token(token)).await?, None))
     }
 
-    /// The login page of the identity provider, and a `Set-Cookie` that ties its answer to this browser. `next` comes
-    /// back from [`Visitor::return_from_provider`].
+    /// The identity provider's login page, and a `Set-Cookie` header that binds the provider's response to this
+    /// browser. `next` is returned later by [`Visitor::return_from_provider`].
     pub async fn leave_for_provider(&self, next: &str) -> Result<(String, String), WebError> {
         let state = self.secret_text();
         let verifier = self.secret_text();
         let url = self.provider()?.login_url(&self.redirect_uri(), &state, &verifier).await.map_err(unreachable)?;
-        // The way back begins on the provider's site, which a strict cookie would not survive.
+        // The redirect back starts on the provider's site, so the browser would not send a `SameSite=Strict` cookie.
         let kept = format!("{state}.{verifier}.{}; Max-Age={PROVIDER_SECONDS_MAX}", encode_segment(next));
         Ok((url, self.cookie_for("login", &kept, "Lax")))
     }
 
-    /// Begins a session with the answer of the provider; returns its `Set-Cookie`, and `next`.
+    /// Starts a session from the provider's response. Returns its `Set-Cookie` header, and `next`.
     pub async fn return_from_provider(request: &SiteRequest) -> Result<(String, String), WebError> {
         let visitor = &request.caller;
         let query = &request.query;
@@ -272,7 +273,8 @@ impl Visitor {
         Ok((visitor.begin(login, Some(Arc::new(granted.into()))), next))
     }
 
-    /// Ends the session. Returns a `Set-Cookie` that removes it, and the logout page of the identity provider.
+    /// Ends the session. Returns a `Set-Cookie` header that removes the cookie, and the identity provider's logout
+    /// page.
     pub async fn log_out(&self) -> (String, Option<String>) {
         let grant = self.session.as_ref().and_then(|id| self.gate.sessions.lock().end(id));
         let page = match self.gate.provider.as_ref().zip(grant) {
@@ -287,7 +289,8 @@ impl Visitor {
         format!("ottla_{name}_{}", self.gate.port)
     }
 
-    /// A `Set-Cookie` that no script reads and no other site sends. `value` must be percent-encoded; empty removes it.
+    /// A `Set-Cookie` header for a cookie that scripts cannot read and cross-site requests do not carry. `value` must
+    /// be percent-encoded; an empty value removes the cookie.
     pub fn set_cookie(&self, name: &str, value: &str) -> String {
         self.cookie_for(name, if value.is_empty() { "; Max-Age=0" } else { value }, "Strict")
     }
@@ -327,7 +330,7 @@ impl Visitor {
     }
 }
 
-/// The reason is for the log: the visitor has not logged in.
+/// Logs the reason and returns a generic error, because the visitor has not logged in.
 fn unreachable(why: String) -> WebError {
     tracing::warn!("console OIDC login failed: {why}");
     WebError::new(502, "The request to the identity provider failed. See the broker log for details")

@@ -1,18 +1,20 @@
-//! Versions that Kafka 4.4 has and the protocol crate lacks: bodies take the shape of the newest version it knows.
+//! Support for API versions that Kafka 4.4 has and the protocol crate lacks. Bodies are converted to and from the
+//! schema of the newest version that the crate knows.
 //!
 //! ```text
 //! request   v10 bytes ─ reshape ─> v9 bytes ─ decode ─> message          the handler still sees that v10 was asked
 //! response  message ─ encode ─> v9 bytes ─ reshape ─> v10 bytes
 //! ```
 //!
-//! Fields go over by name. One that only the newer shape has travels as a tagged field of a private number, which the
-//! crate keeps aside with the tags it does not know: handlers take it from there ([`carried_id`]) and put it there
-//! ([`carry_id`]). Everything else that one side lacks has its zero, empty or null value.
+//! Fields are matched by name. A field that only the newer schema has is carried as a tagged field with a private tag,
+//! which the crate stores with its unknown tagged fields. Handlers read it from there ([`carried_id`]) and write it
+//! there ([`carry_id`]). Any other field that one side lacks gets its zero, empty or null value.
 //!
-//! The versions that Kafka 4 has dropped ([`schema::dropped`]) take the shape of the oldest version that it has kept.
+//! The versions that Kafka 4 has dropped ([`schema::dropped`]) are converted to the schema of the oldest version that
+//! it has kept.
 //!
-//! Invariants: private numbers never reach a client and are never taken from one. Bodies have passed the guard, or come
-//! from the crate. A row goes when the crate learns its version.
+//! Invariants: private tags never reach a client and are never accepted from one. Bodies have passed the guard, or come
+//! from the crate. A row is removed when the crate gains support for its version.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +46,7 @@ const ROWS: &[(i16, i16, i16)] = &[
     (90, 1, 0),  // DescribeShareGroupOffsets: how many records are left (KIP-1226)
 ];
 
-/// The fields that dropped versions lack and that are not zero there, by Kafka's names.
+/// The non-zero implied values of the fields that dropped versions lack, by Kafka's field names.
 const IMPLIED: &[(&str, &[u8])] = &[
     ("generation_id_or_member_epoch", &(-1_i32).to_be_bytes()),
     ("retention_time_ms", &(-1_i64).to_be_bytes()),
@@ -56,7 +58,7 @@ const IMPLIED: &[(&str, &[u8])] = &[
 /// The pattern type of every ACL before KIP-290.
 const LITERAL: u8 = 3;
 
-/// Numbers from here on are ours.
+/// The first of Ottla's private tags.
 const PRIVATE: u32 = 0x6f74_6c00;
 
 /// A topic's id, where the crate knows only its name.
@@ -64,13 +66,13 @@ pub const TOPIC_ID: u32 = PRIVATE;
 /// Whether a data directory takes no new partitions.
 pub const IS_CORDONED: u32 = PRIVATE + 1;
 
-/// Whether a new voter is answered only when it is committed.
+/// Whether the response to adding a voter waits until the change is committed.
 pub const ACK_WHEN_COMMITTED: u32 = PRIVATE + 2;
 
-/// The cluster that a client believes to reach, as a string.
+/// The cluster that a client expects to reach, as a string.
 pub const CLUSTER_ID: u32 = PRIVATE + 3;
 
-/// The node that a client believes to reach.
+/// The node that a client expects to reach.
 pub const NODE_ID: u32 = PRIVATE + 4;
 
 /// The `transaction.version` of a marker, as an i8.
@@ -125,10 +127,10 @@ const CARRIED: &[(&str, u32)] = &[
 /// The tag of BrokerHeartbeat's cordoned directories.
 const CORDONED_DIRS: i32 = 1;
 
-/// The tagged fields that a message of the crate keeps aside.
+/// The unknown tagged fields of a message of the protocol crate.
 pub type Aside = BTreeMap<i32, Bytes>;
 
-/// The cordoned directories of a heartbeat; `None` if it does not say.
+/// The cordoned directories of a heartbeat; `None` if it does not include them.
 pub fn cordoned_dirs(aside: &Aside) -> Option<Vec<KafkaUuid>> {
     let mut cursor = Cursor::new(aside.get(&CORDONED_DIRS)?);
     let count = cursor.length(true).ok()??;
@@ -144,7 +146,8 @@ pub fn put_cordoned_dirs(aside: &mut Aside, ids: &[KafkaUuid]) {
     aside.insert(CORDONED_DIRS, out.freeze());
 }
 
-/// The version of the crate that stands for `version`: itself, unless it was dropped or there is a row.
+/// The version that the crate uses in place of `version`. It is `version` itself, unless that was dropped or has a row
+/// in the table.
 pub fn via(api_key: i16, version: i16) -> i16 {
     let dropped = schema::dropped(api_key);
     if dropped.contains(&version) {
@@ -153,11 +156,12 @@ pub fn via(api_key: i16, version: i16) -> i16 {
     ROWS.iter().find(|row| (row.0, row.1) == (api_key, version)).map_or(version, |row| row.2)
 }
 
-/// The body of a request as the version [`via`] has it.
+/// Converts the body of a request to the version that [`via`] returns.
 pub fn request(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
     let shape = |version| schema::request(api_key, version);
     match (shape(version), shape(via(api_key, version))) {
-        // Handlers of these APIs read private numbers, so older versions must lose those that a client has sent, too.
+        // Handlers of these APIs read private tags, so any that a client has sent must be stripped from older versions,
+        // too.
         (Some(from), Some(to)) if from.body.tagged.is_some() && ROWS.iter().any(|row| row.0 == api_key) => {
             reshape(from, to, &body)
         }
@@ -165,7 +169,7 @@ pub fn request(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, Malform
     }
 }
 
-/// The body of a response in `version`, from the one of the version [`via`].
+/// Converts the body of a response from the version that [`via`] returns to `version`.
 pub fn response(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
     let shape = |version| schema::response(api_key, version);
     between(shape(via(api_key, version)), shape(version), body)
@@ -178,19 +182,19 @@ fn between(from: Option<&Message>, to: Option<&Message>, body: Bytes) -> Result<
     }
 }
 
-/// Puts an id aside, to be carried to the newer version.
+/// Stores an ID in a private tagged field, to be carried to the newer version.
 pub fn carry_id(aside: &mut Aside, tag: u32, id: KafkaUuid) {
     aside.insert(tag as i32, Bytes::copy_from_slice(&id.0.to_be_bytes()));
 }
 
-/// Puts a flag aside, to be carried to the newer version.
+/// Stores a flag in a private tagged field, to be carried to the newer version.
 pub fn carry_bool(aside: &mut Aside, tag: u32, value: bool) {
     aside.insert(tag as i32, Bytes::copy_from_slice(&[u8::from(value)]));
 }
 
 macro_rules! carried_numbers {
     ($($number:ty: $carry:ident $carried:ident;)*) => {$(
-        /// Puts a number aside, to be carried to the newer version.
+        /// Stores a number in a private tagged field, to be carried to the newer version.
         pub fn $carry(aside: &mut Aside, tag: u32, value: $number) {
             aside.insert(tag as i32, Bytes::copy_from_slice(&value.to_be_bytes()));
         }
@@ -227,7 +231,7 @@ pub fn carried_text(aside: &Aside, tag: u32) -> Option<String> {
     String::from_utf8(cursor.take(bytes).ok()?.to_vec()).ok()
 }
 
-/// `body`, which has the shape `from`, in the shape `to`.
+/// Converts `body` from the schema `from` to the schema `to`.
 pub fn reshape(from: &Message, to: &Message, body: &[u8]) -> Result<Bytes, Malformed> {
     let mut out = BytesMut::with_capacity(body.len() + 64);
     put_struct(&mut out, &from.body, &to.body, &mut Cursor::new(body))?;
@@ -260,7 +264,7 @@ impl<'a> Found<'a> {
         self.fields.iter().find(|(field, _)| field.name == name)
     }
 
-    /// What was put aside for a field that this shape lacks.
+    /// The value in the private tag for a field that this schema lacks.
     fn carried(&self, name: &str) -> Option<&'a [u8]> {
         let tag = carried_tag(name)?;
         self.tags.iter().find(|(found, _)| *found == tag).map(|(_, bytes)| *bytes)
@@ -302,7 +306,7 @@ fn put_absent(out: &mut BytesMut, field: &Field, found: &Found<'_>) {
     if let Some((_, bytes)) = IMPLIED.iter().find(|(name, _)| *name == field.name) {
         return out.put_slice(bytes);
     }
-    // ListOffsets v0 answers with a list, which is empty where later versions say -1.
+    // ListOffsets v0 responds with a list, which is empty where later versions return -1.
     let offset = found.field("offset").filter(|_| field.name == "old_style_offsets");
     match offset.map(|(_, bytes)| *bytes).filter(|bytes| *bytes != (-1_i64).to_be_bytes()) {
         Some(bytes) => {
@@ -313,7 +317,7 @@ fn put_absent(out: &mut BytesMut, field: &Field, found: &Found<'_>) {
     }
 }
 
-/// True if `bytes` are a value of this kind, and nothing else.
+/// True if `bytes` are exactly one value of this kind.
 fn is_one(kind: &Kind, bytes: &[u8]) -> bool {
     guard::take(kind, &mut Cursor::new(bytes)).is_ok_and(|taken| taken.len() == bytes.len())
 }
@@ -322,7 +326,8 @@ fn is_private(tag: u32) -> bool {
     CARRIED.iter().any(|(_, carried)| *carried == tag)
 }
 
-/// Lengths of strings and arrays change their form between WriteTxnMarkers v0 and v1, which is flexible.
+/// Converts one value. The length encoding of strings and arrays changes between WriteTxnMarkers v0 and v1, which is
+/// flexible.
 fn put_value(out: &mut BytesMut, from: &Kind, to: &Kind, bytes: &[u8]) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(bytes);
     match (from, to) {

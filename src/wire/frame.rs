@@ -1,19 +1,19 @@
-//! Frames: four bytes of size, big endian, then that many bytes.
+//! Frames: a four-byte big-endian size, followed by that many bytes.
 //!
-//! A [`FrameBuffer`] turns arriving bytes into frames without touching a socket: the caller asks how much room to make,
-//! reads into [`FrameBuffer::room`], and takes frames out.
+//! A [`FrameBuffer`] turns arriving bytes into frames without touching a socket: the caller queries how much space to
+//! reserve, reads into [`FrameBuffer::room`], and takes frames out.
 //!
-//! How much is read at once adapts to what comes: a window that is filled grows, so that a busy producer's requests
-//! arrive several at a time and are not moved; one that stays nearly empty shrinks.
+//! The read size (the window) adapts to the traffic. A window that is filled grows, so that a busy producer's requests
+//! arrive several at a time and are not moved in memory. A window that stays nearly empty shrinks.
 //!
-//! Invariants: memory grows with the bytes that arrived, never with the size that was announced; a frame above
-//! `WINDOW_BYTES_MAX` leaves with an allocation of its own, one of at most `COPIED_FRAME_BYTES` with none of the
-//! window's; a connection that has become quiet holds at most a small window.
+//! Invariants: memory grows with the bytes that arrived, never with the announced size; a frame above
+//! `WINDOW_BYTES_MAX` is returned in its own allocation, and one of at most `COPIED_FRAME_BYTES` shares no memory with
+//! the window; an idle connection holds at most a small window.
 
 use bytes::buf::Limit;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Bytes of the size in front of a frame.
+/// The length of a frame's size prefix.
 pub const SIZE_BYTES: usize = 4;
 /// The smallest window; frames up to this size never wait for the budget.
 pub const SMALL_FRAME_BYTES: usize = 16 * 1024;
@@ -21,7 +21,7 @@ pub const SMALL_FRAME_BYTES: usize = 16 * 1024;
 pub const WINDOW_BYTES_MAX: usize = 256 * 1024;
 /// Frames up to this size are copied out, so that what a handler keeps of them keeps no window alive.
 const COPIED_FRAME_BYTES: usize = 2 * 1024;
-/// Most bytes by which the buffer grows at once, so that a peer has to send before it gets.
+/// The most that the buffer grows at once, so that a peer has to send data before memory is allocated for it.
 const GROWTH_BYTES_MAX: usize = 1024 * 1024;
 
 /// The announced size is negative or above the limit (`socket.request.max.bytes`).
@@ -59,7 +59,7 @@ impl FrameBuffer {
         self.bytes.is_empty()
     }
 
-    /// The next frame, without its size, if all of it has arrived. A size above `frame_bytes_max` is refused.
+    /// The next frame, without its size prefix, if all of it has arrived. A size above `frame_bytes_max` is rejected.
     pub fn take(&mut self, frame_bytes_max: usize) -> Result<Option<Bytes>, FrameRefused> {
         let Some(announced) = self.announced() else { return Ok(None) };
         let size = match usize::try_from(announced) {
@@ -77,7 +77,8 @@ impl FrameBuffer {
         }
         let mut frame = self.bytes.split_to(SIZE_BYTES + size);
         if size > WINDOW_BYTES_MAX {
-            // What is behind belongs to the next frame; it moves so that the big allocation leaves with its frame.
+            // The remaining bytes belong to the next frame. Copy them, so that the large allocation is freed with its
+            // frame.
             self.bytes = BytesMut::from(&self.bytes[..]);
         }
         self.let_go();
@@ -109,18 +110,18 @@ impl FrameBuffer {
         self.size() > SMALL_FRAME_BYTES
     }
 
-    /// Bytes that have to arrive, at least, before a frame is whole.
+    /// The minimum number of bytes that must still arrive to complete a frame.
     pub fn missing(&self) -> usize {
         (SIZE_BYTES + self.size()).saturating_sub(self.bytes.len())
     }
 
-    /// How many bytes the next read may take: the rest of a big frame but not all at once, or a window.
+    /// How many bytes the next read may take: the rest of a large frame, in limited steps, or else one window.
     pub fn growth(&self) -> usize {
         let missing = self.missing();
         if self.size() > WINDOW_BYTES_MAX { missing.min(GROWTH_BYTES_MAX) } else { self.window.max(missing) }
     }
 
-    /// Room to read up to `growth` more bytes into.
+    /// A buffer into which up to `growth` more bytes can be read.
     pub fn room(&mut self, growth: usize) -> Limit<&mut BytesMut> {
         // Half a window of spare capacity is enough; reserving all of it would move the bytes on every read. A frame
         // that will not fit is moved now, while little of it has arrived.
@@ -150,7 +151,7 @@ impl FrameBuffer {
         self.bytes.first_chunk::<SIZE_BYTES>().map(|prefix| i32::from_be_bytes(*prefix))
     }
 
-    /// Bytes that are waiting.
+    /// The number of buffered bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }

@@ -1,30 +1,31 @@
-//! Walks the raw bytes of a body along its shape, before anything is decoded.
+//! Validates the raw bytes of a body against its schema, before anything is decoded.
 //!
-//! The protocol crate reserves memory for as many elements as an array count says, so eight bytes could ask for
-//! hundreds of gigabytes. It also takes the known tagged fields without looking at their size. Both end here.
+//! The protocol crate allocates memory for as many elements as an array count declares, so eight bytes could request
+//! hundreds of gigabytes. It also reads known tagged fields without checking their size. This module prevents both.
 //!
-//! Invariants of a body that passed: every array count ≤ bytes left ÷ fewest bytes of an element; every length ≤ bytes
-//! left; every string ≤ [`STRING_BYTES_MAX`]; every known tagged field has exactly the size that was announced;
-//! the elements of a request ≤ [`ELEMENTS_MAX`]. Nothing is allocated and the walk takes time in proportion to the
-//! bytes. Bytes behind the body are allowed, because Kafka ignores them.
+//! Invariants of a body that passed: every array count ≤ bytes left ÷ minimum size of an element; every length ≤ bytes
+//! left; every string ≤ [`STRING_BYTES_MAX`]; every known tagged field has exactly its declared size; the elements of a
+//! request ≤ [`ELEMENTS_MAX`]. Nothing is allocated, and the time is linear in the number of bytes. Trailing bytes
+//! after the body are allowed, because Kafka ignores them.
 
 use super::Malformed;
 use super::primitives::Cursor;
 use super::schema::{Kind, Message, Scalar, Struct};
 
-/// Most array elements in one body.
+/// The maximum number of array elements in one body.
 ///
-/// An element can be as short as two bytes; decoded and answered it takes up to 2 KB (the limit in the test
-/// `long_arrays.py`), so bytes alone would allow a thousand times the size of a request. Numbers count as
-/// the rest do: most are indexes of partitions, each of which is answered with a struct. Kafka's clusters hold at most
-/// a few hundred thousand partitions and no client names all of them in one request.
+/// An element can be as short as two bytes, but decoding it and responding to it takes up to 2 KB (the limit in the
+/// test `long_arrays.py`), so a byte limit alone would allow a thousand times the size of a request. Numbers count like
+/// other elements: most are partition indexes, each of which gets a struct in the response. Kafka clusters hold at most
+/// a few hundred thousand partitions, and no client names all of them in one request.
 pub const ELEMENTS_MAX: usize = 200_000;
 
-/// The same in an answer, which may name all partitions: Metadata has seven elements for one of three replicas.
+/// The element limit for a response, which may list all partitions. Metadata has seven elements for a partition with
+/// three replicas.
 const RESPONSE_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
 
-/// Most bytes in one string. The compact form could say more, but Kafka's readers refuse it (`MessageDataGenerator`),
-/// and whoever compares the items of a list in a string may take the square of its length.
+/// The maximum length of a string, in bytes. The compact form could encode more, but Kafka's readers reject that
+/// (`MessageDataGenerator`), and comparing the items of a list in a string may take time quadratic in its length.
 pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 const STRING_TOO_LONG: &str = "string exceeds 32767 bytes";
@@ -32,7 +33,7 @@ const STRING_TOO_LONG: &str = "string exceeds 32767 bytes";
 /// An unknown tagged field counts as this many elements: the first one of a struct costs a map node of 400 bytes.
 const UNKNOWN_TAG_ELEMENTS: usize = 4;
 
-/// Checks that `body` can be decoded as `message` without surprise; returns the number of bytes that the body takes.
+/// Checks that `body` can safely be decoded as `message`. Returns the length of the body in bytes.
 pub fn walk(message: &Message, body: &[u8]) -> Result<usize, Malformed> {
     walk_within(message, body, ELEMENTS_MAX)
 }
@@ -42,7 +43,7 @@ pub fn has_oversized_string(message: &Message, body: &[u8]) -> bool {
     body.len() > STRING_BYTES_MAX && walk(message, body).is_err_and(|malformed| malformed.reason == STRING_TOO_LONG)
 }
 
-/// As [`walk`], for the answer of a broker.
+/// Like [`walk`], for a broker's response.
 pub fn walk_answer(message: &Message, body: &[u8]) -> Result<usize, Malformed> {
     walk_within(message, body, RESPONSE_ELEMENTS_MAX)
 }
@@ -53,7 +54,7 @@ fn walk_within(message: &Message, body: &[u8], elements_left: usize) -> Result<u
     Ok(walk.cursor.position())
 }
 
-/// Takes one value of this kind off the front of a request or an answer.
+/// Takes one value of this kind from the front of a request or a response.
 pub(super) fn take<'a>(kind: &Kind, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
     let mut ahead = Walk { cursor: cursor.clone(), elements_left: RESPONSE_ELEMENTS_MAX };
     ahead.value(kind)?;
@@ -72,7 +73,7 @@ pub fn offset_of(message: &Message, body: &[u8], name: &str) -> Option<usize> {
 
 /// Calls `found` with the value of every field of `body` that is an error code, unless it is 0.
 pub(super) fn errors(message: &Message, body: &[u8], found: &mut dyn FnMut(i16)) {
-    // The body is our own. If it were malformed, its reader would say so.
+    // This broker encoded the body. If it were malformed, its reader would report that.
     let _ = Walk { cursor: Cursor::new(body), elements_left: ELEMENTS_MAX }.errors_in(&message.body, found);
 }
 
@@ -122,7 +123,7 @@ impl Walk<'_> {
         }
     }
 
-    /// As [`Walk::fields`], into every array of structs.
+    /// Like [`Walk::fields`], but reports error codes, descending into every array of structs.
     fn errors_in(&mut self, shape: &Struct, found: &mut dyn FnMut(i16)) -> Result<(), Malformed> {
         for field in &shape.fields {
             match &field.kind {
@@ -140,7 +141,7 @@ impl Walk<'_> {
                 }
                 kind => self.value(kind)?,
             }
-            // An answer may have more elements than a request.
+            // A response may have more elements than a request.
             self.elements_left = ELEMENTS_MAX;
         }
         shape.tagged.as_ref().map_or(Ok(()), |_| self.tagged(shape))

@@ -1,11 +1,11 @@
 //! The header in front of every request and response.
 //!
-//! A request header is key, version, correlation id and client id; from the first flexible version of an API on, tagged
-//! fields follow, while the client id keeps its old, non-compact form (KIP-482). A response header is the correlation
-//! id and, from the flexible versions on, tagged fields; that of ApiVersions never has them, because it is read before
-//! the two sides agreed on a version (KIP-511).
+//! A request header has the API key, version, correlation ID and client ID. From the first flexible version of an API
+//! onwards, tagged fields follow, while the client ID keeps its old, non-compact form (KIP-482). A response header has
+//! the correlation ID and, in flexible versions, tagged fields. The ApiVersions response header never has them, because
+//! it is read before the two sides have agreed on a version (KIP-511).
 //!
-//! Invariant: which version of the header goes with which version of an API comes from [`schema`] alone.
+//! Invariant: the header version for each API version comes from [`schema`] alone.
 
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ use super::primitives::{Cursor, put_string_length, put_unsigned_varint};
 use super::schema;
 use super::{Malformed, PRIVATE_API};
 
-/// What every request starts with.
+/// The header of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestHead {
     pub api_key: i16,
     pub version: i16,
-    /// Chosen by the client and sent back with the answer.
+    /// Chosen by the client and returned in the response.
     pub correlation_id: i32,
     /// Empty if the client sent null.
     pub client_id: Arc<str>,
@@ -33,8 +33,8 @@ pub fn api_key(frame: &[u8]) -> Option<i16> {
 
 /// Splits a frame into its header and its body.
 ///
-/// The tagged fields of a header are skipped. For a version that the table does not know, the body starts right behind
-/// the client id: such a request is either refused or is ApiVersions, whose body is then not read.
+/// The tagged fields of a header are skipped. For a version that the table does not know, the body starts directly
+/// after the client ID: such a request is either rejected or is ApiVersions, whose body is then not read.
 pub fn parse(frame: &Bytes) -> Result<(RequestHead, Bytes), Malformed> {
     let mut cursor = Cursor::new(frame);
     let api_key = cursor.i16()?;
@@ -42,7 +42,7 @@ pub fn parse(frame: &Bytes) -> Result<(RequestHead, Bytes), Malformed> {
     let correlation_id = cursor.i32()?;
     let client_id = match cursor.string_length(false)? {
         None => Arc::from(""),
-        // Kafka refuses no name for its encoding, see `super::text`.
+        // Kafka never rejects a name because of its encoding; see `super::text`.
         Some(length) => Arc::from(String::from_utf8_lossy(cursor.take(length)?)),
     };
     if request_has_tags(api_key, version) {

@@ -27,18 +27,18 @@ pub mod reply;
 pub mod schema;
 pub mod text;
 
-/// The key of the quorum's private API: what members of the quorum, and brokers outside it, ask its controllers. It is
-/// served on the listeners of controllers only and is never advertised. Its bodies are opaque here; its headers have
-/// tagged fields, as those of every recent API.
+/// The key of the quorum's private API, for the requests that quorum members, and brokers outside the quorum, send to
+/// its controllers. It is served only on controller listeners and is never advertised. Its bodies are opaque here; its
+/// headers have tagged fields, like those of every recent API.
 pub const PRIVATE_API: i16 = 1000;
 
-/// Why bytes could not be read as what they should be. Only ever logged: the connection is closed without an answer, as
-/// Kafka does.
+/// The reason why bytes could not be parsed. It is only logged: the connection is closed without a response, as in
+/// Kafka.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Malformed {
     /// What is wrong.
     pub reason: &'static str,
-    /// Position of the offence in the bytes that were walked.
+    /// The position of the error in the bytes that were parsed.
     pub at: usize,
 }
 

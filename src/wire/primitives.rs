@@ -1,14 +1,14 @@
 //! Reading and writing the protocol's primitive types.
 //!
 //! Invariants: a [`Cursor`] never reads past its bytes and never allocates; a variable-length integer has at most five
-//! bytes and fits 32 bits (`ByteUtils.readUnsignedVarint`, but overflow is refused rather than wrapped).
+//! bytes and fits 32 bits (`ByteUtils.readUnsignedVarint`, but overflow is rejected rather than wrapped).
 
 use bytes::{BufMut, BytesMut};
 
 use super::Malformed;
 use ottla_base::varint::put_varint;
 
-/// A position in bytes that came from outside.
+/// A read position in untrusted bytes.
 #[derive(Clone)]
 pub struct Cursor<'a> {
     bytes: &'a [u8],
@@ -31,7 +31,7 @@ impl<'a> Cursor<'a> {
         self.bytes.len() - self.at
     }
 
-    /// A refusal at this position.
+    /// A parse error at this position.
     pub fn malformed(&self, reason: &'static str) -> Malformed {
         Malformed { reason, at: self.at }
     }
@@ -116,7 +116,8 @@ pub fn put_unsigned_varint(out: &mut BytesMut, value: u32) {
     put_varint(out, value.into());
 }
 
-/// Writes the length in front of a string, or null. A string longer than the form can carry is a bug of the caller.
+/// Writes the length prefix of a string, or null. Passing a length that the encoding cannot represent is a bug in the
+/// caller.
 pub fn put_string_length(out: &mut BytesMut, compact: bool, length: Option<usize>) {
     match (compact, length) {
         (true, _) => put_length(out, true, length),

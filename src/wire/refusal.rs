@@ -1,6 +1,7 @@
-//! The smallest response of any API that says an error, for requests that no handler may see.
+//! The minimal error response for any API, for requests that must not reach a handler.
 //!
-//! Invariant: an error has its place at the top of the response; where a version has none there, it is left out.
+//! Invariant: the error goes into the top-level error field of the response. If a version has no such field, the error
+//! is omitted.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -23,13 +24,13 @@ pub fn refusal(api_key: i16, version: i16, error: i16) -> Option<Bytes> {
     Some(out.freeze())
 }
 
-/// The least value of its kind: zero, null or empty.
+/// Writes the minimal value of this kind: zero, null or empty.
 fn put_least(out: &mut BytesMut, kind: &Kind) {
     match kind {
         Kind::Scalar(scalar) => out.put_bytes(0, scalar.bytes()),
         Kind::String { compact, nullable } => put_string_length(out, *compact, (!nullable).then_some(0)),
         Kind::Bytes { compact, nullable, .. } => put_length(out, *compact, (!nullable).then_some(0)),
-        // Clients go through a list without asking whether it is there.
+        // Clients iterate over a list without checking for null.
         Kind::Array { compact, .. } => put_length(out, *compact, Some(0)),
         Kind::Struct { nullable: true, .. } => out.put_i8(-1),
         Kind::Struct { nullable: false, shape } => {

@@ -1,6 +1,6 @@
-//! Replies as they leave: a body, then a whole response, as few owned bytes and many shared slices.
+//! Outgoing responses: a body, and the complete response around it, held as a few owned bytes and many shared slices.
 //!
-//! A handler that sends record batches encodes its own [`Body`], whose pieces are slices of what storage holds and are
+//! A handler that sends record batches encodes its own [`Body`], whose pieces are slices of storage buffers and are
 //! never copied. Every other handler returns a message of the protocol crate, which [`Response::encode`] writes into
 //! one buffer. Only a response to a network client may have deferred records, which its connection reads as it sends.
 //!
@@ -97,7 +97,7 @@ pub struct Response {
     streamed: Vec<ResponsePart>,
 }
 
-/// Which response to which request: everything that the header needs.
+/// Identifies the request that a response is for, with everything that the response header needs.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseTo {
     pub api_key: i16,
@@ -112,13 +112,13 @@ impl From<&RequestHead> for ResponseTo {
     }
 }
 
-/// The message holds something that this version cannot express: a bug of its handler.
+/// The message contains something that this version cannot encode, which is a bug in its handler.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NotEncodable(pub String);
 
-/// What a handler may answer: a message of the protocol crate, or a body that it encoded itself.
+/// What a handler may return: a message of the protocol crate, or a body that it encoded itself.
 pub trait IntoResponse: Send + 'static {
-    /// False for a body, whose handler counts the errors in it: its records are not to be walked.
+    /// False for a pre-encoded body. Its handler counts the errors in it, because its records must not be scanned.
     const IS_MESSAGE: bool = true;
 
     /// The whole response, with its header.
@@ -193,12 +193,12 @@ impl Response {
     /// Calls `found` with every error code but 0 in a response that [`Response::encode`] has made. Allocates nothing.
     pub fn errors(&self, to: ResponseTo, found: &mut dyn FnMut(i16)) {
         let Some(message) = schema::response(to.api_key, to.version) else { return };
-        // The correlation id, and from header version 1 on a byte that says that no tagged fields follow.
+        // Skip the correlation ID and, from header version 1 onwards, the byte that says that no tagged fields follow.
         let body_at = SIZE_BYTES + 4 + usize::from(message.header_version > 0);
         guard::errors(message, self.rest.first().map_or(&self.head[body_at..], |body| body), found);
     }
 
-    /// Bytes on the wire, the four of the size included.
+    /// The length on the wire, including the four-byte size prefix.
     pub fn len(&self) -> usize {
         let streamed = self.streamed.iter().map(ResponsePart::bytes);
         self.head.len() + self.rest.iter().map(Bytes::len).chain(streamed).sum::<usize>()
@@ -244,7 +244,7 @@ impl Response {
     }
 }
 
-/// Responses in the order in which they leave, as one buffer that vectored writes consume.
+/// Responses in the order in which they are sent, as one buffer that vectored writes consume.
 #[derive(Default)]
 pub struct Outgoing {
     parts: VecDeque<Bytes>,

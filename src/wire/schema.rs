@@ -1,11 +1,11 @@
-//! The shape of every request and response, by API key and version.
+//! The schema of every request and response, by API key and version.
 //!
-//! `schemas.txt` holds facts of the protocol, read from the classes of Apache Kafka 4.4.0 by
-//! `scripts/schemas/SchemaDump.java`; its first lines explain the notation. It is parsed once, at first use.
+//! `schemas.txt` holds the protocol's message layouts, extracted from the classes of Apache Kafka 4.4.0 by
+//! `scripts/schemas/SchemaDump.java`; its first lines explain the notation. It is parsed once, on first use.
 //! `dropped.txt` holds the versions of Kafka 3.9.1 that Kafka 4 has dropped (KIP-896) and that carry no records.
 //!
-//! Invariants: an element of an array has at least one byte, so that a count is bounded by the bytes that are left;
-//! nesting is as deep as the table says and never deeper, because no shape refers to itself.
+//! Invariants: an array element has at least one byte, so that a count is bounded by the remaining bytes; nesting is
+//! never deeper than in the table, because no schema refers to itself.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -17,7 +17,7 @@ pub enum Direction {
     Response,
 }
 
-/// One message in a run of versions that share header and body.
+/// The schema of one message, for a range of versions that have the same header and body.
 #[derive(Debug)]
 pub struct Message {
     pub api_key: i16,
@@ -35,15 +35,15 @@ pub struct Message {
 #[derive(Debug)]
 pub struct Struct {
     pub fields: Vec<Field>,
-    /// The tags that are known where tagged fields may follow; `None` where they may not (KIP-482).
+    /// The known tags if tagged fields may follow; `None` if they may not (KIP-482).
     pub tagged: Option<Vec<(u32, Field)>>,
-    /// The fewest bytes that hold it.
+    /// The minimum encoded size.
     pub bytes_min: usize,
     /// True if it always has `bytes_min` bytes.
     pub fixed: bool,
 }
 
-/// A field by its name.
+/// A named field.
 #[derive(Debug)]
 pub struct Field {
     pub name: &'static str,
@@ -58,7 +58,7 @@ pub enum Kind {
         compact: bool,
         nullable: bool,
     },
-    /// Opaque bytes; `records` tells those that hold record batches.
+    /// Opaque bytes; `records` is true if they hold record batches.
     Bytes {
         compact: bool,
         nullable: bool,
@@ -103,7 +103,7 @@ impl Scalar {
 }
 
 impl Kind {
-    /// The fewest bytes that hold it: a null or an empty value where lengths vary.
+    /// The minimum encoded size, which for variable-length kinds is that of a null or empty value.
     pub fn bytes_min(&self) -> usize {
         match self {
             Kind::Scalar(scalar) => scalar.bytes(),
@@ -171,7 +171,7 @@ fn find(table: &'static ByKey, api_key: i16, version: i16) -> Option<&'static Me
     by_key(table, api_key)?.iter().find(|message| (message.version_min..=message.version_max).contains(&version))
 }
 
-/// Parses our own text. It is a part of the program, so a fault in it is a bug and ends in a panic.
+/// Parses an embedded schema table. The text is part of the binary, so an error in it is a bug and causes a panic.
 fn parse(text: &'static str) -> Table {
     let mut table = Table { requests: Vec::new(), responses: Vec::new() };
     for line in text.lines().filter(|line| !line.starts_with('#')) {
@@ -238,7 +238,7 @@ impl Parser {
         assert!(self.accept(token), "schemas.txt: {token:?} expected before {:?} in {:?}", self.rest, self.line);
     }
 
-    /// A name or a number: everything up to the next sign of the notation.
+    /// A name or a number: everything up to the next delimiter.
     fn word(&mut self) -> &'static str {
         let end = self.rest.find([':', '=', ' ', '?', ')', ']', '}']).unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);

@@ -1,11 +1,11 @@
-//! Strings that are not UTF-8, read as Kafka reads them.
+//! Handles strings that are not valid UTF-8 in the same way as Kafka.
 //!
-//! Kafka refuses no string for its encoding: what is not UTF-8 becomes U+FFFD. Clients written in C, Go or PHP send the
-//! bytes they have: names in Latin-1, or binary data as the metadata of a committed offset. The protocol crate accepts
-//! UTF-8 only, so a body that it refuses is rewritten here and read again.
+//! Kafka never rejects a string because of its encoding: invalid UTF-8 becomes U+FFFD. Clients written in C, Go or PHP
+//! send whatever bytes they have, such as names in Latin-1, or binary data as the metadata of a committed offset. The
+//! protocol crate accepts only UTF-8, so a body that it rejects is rewritten here and decoded again.
 //!
-//! Invariants: the rewritten body has the same shape and passes the guard; only strings differ, and the lengths in
-//! front of them and of the tagged fields around them.
+//! Invariants: the rewritten body has the same schema and passes the guard; only the strings differ, along with their
+//! length prefixes and the sizes of the tagged fields that contain them.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use super::guard::{self, STRING_BYTES_MAX};
 use super::primitives::{Cursor, put_length, put_string_length, put_unsigned_varint};
 use super::schema::{Kind, Message, Struct};
 
-/// The body with every string in UTF-8; `None` if nothing was to be changed.
+/// The body with every string converted to valid UTF-8; `None` if no change was needed.
 pub fn in_utf8(message: &Message, body: &[u8]) -> Result<Option<Bytes>, Malformed> {
     let mut copy = Rewriting { cursor: Cursor::new(body), out: BytesMut::with_capacity(body.len()), changed: false };
     copy.fields(&message.body)?;
@@ -87,7 +87,7 @@ impl Rewriting<'_> {
         Ok(())
     }
 
-    /// Each field is written aside first, because its size stands in front of it.
+    /// Each field is written to a temporary buffer first, because its size precedes it.
     fn tagged(&mut self, shape: &Struct) -> Result<(), Malformed> {
         let known = shape.tagged.as_deref().unwrap_or_default();
         let count = self.cursor.unsigned_varint()?;

@@ -1,4 +1,4 @@
-//! The plan of the active controller, without the names of topics that the client may not describe.
+//! Returns the active controller's balancing plan, omitting the names of topics that the client may not describe.
 
 use crate::context::Context;
 use ottla_admin::balancing::{BalancingReport, BalancingRequest};

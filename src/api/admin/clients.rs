@@ -1,4 +1,5 @@
-//! The clients of this node: all of them with Describe on the cluster, else those of the asker's own principal.
+//! Lists the clients connected to this node. A caller with Describe permission on the cluster sees all clients; other
+//! callers see only those with their own principal.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<Nod
     Ok(NodeClients { clients: ConnectedClient::joined(response.clients), ..response })
 }
 
-/// One connection, without its topics.
+/// Describes one connection, without its topics.
 fn described(ctx: &Context, identity: &ClientIdentity, activity: &ClientActivity) -> ConnectedClient {
     let names = |wanted: ResourceType| {
         let names = activity.names.iter().filter(move |(resource_type, _)| *resource_type == wanted);

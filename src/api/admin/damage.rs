@@ -1,4 +1,4 @@
-//! The request to give up the damaged records of a partition that this broker leads.
+//! Handles the admin request to skip the damaged records of a partition that this broker leads.
 
 use crate::context::Context;
 use ottla_admin::damage::SkipDamaged;

@@ -1,4 +1,4 @@
-//! The records that wait in a delay topic, and the retries of a share group.
+//! Admin requests for the pending records of a delay topic and the retries of a share group.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ pub(super) async fn of_topic(ctx: &Context, requested: DelaysRequest) -> Result<
     Ok(delayed_partitions(&ctx.services).into_iter().filter(|delayed| delayed.topic == requested.topic).collect())
 }
 
-/// A client that may list the ACLs needs all of these topics to know who can write to the target.
+/// Lists the delay topics that deliver to a target. A client that may list ACLs needs all of them to determine who can
+/// write to the target.
 pub(super) async fn sources(ctx: &Context, requested: DelaySourcesRequest) -> Result<Vec<String>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let settings = &ctx.services.metadata.image().settings;
@@ -36,7 +37,8 @@ pub(super) async fn of_group(ctx: &Context, requested: ShareRetriesRequest) -> R
     Ok(sum)
 }
 
-/// As in a list of groups, Describe on the cluster is enough to see a group.
+/// Lists the retry problems of share groups. As in a group listing, Describe permission on the cluster is enough to see
+/// a group.
 pub(super) async fn problems(
     ctx: &Context,
     request: ShareProblemsRequest,

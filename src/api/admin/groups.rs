@@ -1,6 +1,7 @@
-//! The questions about groups: their lag and their rebalances.
+//! Admin requests for group lag and rebalances.
 //!
-//! A group needs Describe; in a list, Describe on the cluster does as well, as for ListGroups. Topics need Describe.
+//! A group requires Describe permission. For listings, Describe on the cluster is also sufficient, as in ListGroups.
+//! Topics require Describe permission.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
 use ottla_broker::diagnostics::groups::{keep_lag_history, lag_history};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// For clients that predate pages.
+/// Lists all groups in one response, for clients that predate pagination.
 pub(super) async fn list(ctx: &Context, query: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
     let request = GroupPageRequest { topic: query.topic, limit: usize::MAX, ..GroupPageRequest::default() };
     Ok(page(ctx, request).await?.into())
@@ -41,7 +42,7 @@ pub(super) async fn inspect(ctx: &Context, request: InspectGroup) -> Result<Opti
     Ok(ctx.services.group_lags.inspect(&request.group, &topics).await?)
 }
 
-/// A coordinator without a console of its own starts sampling at the first request.
+/// Returns a group's lag history. A coordinator that does not run a console starts sampling at the first request.
 pub(super) async fn history(ctx: &Context, request: LagHistoryRequest) -> Result<Vec<(i64, i64)>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Group, &request.group)?;
     let services = Arc::clone(&ctx.services);
@@ -51,7 +52,7 @@ pub(super) async fn history(ctx: &Context, request: LagHistoryRequest) -> Result
     Ok(lag_history(&ctx.services.group_lags, &request.group, &topics))
 }
 
-/// Only brokers ask this.
+/// Finds the unread records at the given positions. Only brokers send this request.
 pub(super) async fn unread(ctx: &Context, request: FindUnread) -> Result<Vec<Option<UnreadRecords>>, ApiError> {
     ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
     let image = ctx.services.metadata.image();

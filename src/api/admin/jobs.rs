@@ -1,4 +1,5 @@
-//! Jobs to erase records and to change keys, their progress, and how far this broker's topics are encrypted.
+//! Admin requests for record erasure and key rotation jobs, their progress, and the encryption status of this broker's
+//! topics.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,7 +22,7 @@ use ottla_metadata::local_gate::check_features;
 use ottla_metadata::{ClusterImage, NewJob, ResourceKind, Topic, archived_up_to};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// About how much of the jobs one page passes over.
+/// The approximate amount of job data that is scanned for one page.
 const PAGE_BYTES: usize = 8 << 20;
 
 pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> {
@@ -42,7 +43,8 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
             "an erasure job requires 1 to {JOB_KEYS_MAX} record keys; other job types do not accept record keys"
         )));
     }
-    // An older leader would not report its log end, and the request would never reach the controller.
+    // A leader on an older version would not report its log end offset, and the request would never reach the
+    // controller.
     check_features(&ctx.services.metadata, [&ERASURE])?;
     let topic = topic_of(&ctx.services, action, &name)?;
     let change = ctx.administer(move |services, log| async move {
@@ -59,7 +61,7 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
     change.await
 }
 
-/// The topic of a job, if it has one and the job makes sense.
+/// Validates a job and returns its topic, if it has one.
 fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option<Arc<Topic>>, ApiError> {
     if action != JobAction::Erase && root_of(services).is_none() {
         return Err(invalid("encryption is not configured: ottla.encryption.root.key is not set on this broker"));
@@ -88,13 +90,13 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
     Ok(Some(topic.clone()))
 }
 
-/// Asks the leaders where the partitions end.
+/// Queries the partition leaders for their end offsets.
 async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
     let client = own_client(services);
     let requested = client.ask_all(&LedEndsRequest { topic_id: topic.id.to_string() }).await;
     let responses = requested.map_err(api_error)?.answers;
     let mut ends: Vec<JobEnd> = responses.into_iter().flat_map(|(_, ends)| ends).collect();
-    // Of two brokers that take themselves for the leader, the one with the later epoch counts.
+    // If two brokers both claim to be the leader, the one with the higher epoch wins.
     ends.sort_by_key(|end| end.epoch);
     let ends: BTreeMap<_, _> = ends.into_iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
     let end_of = |index| {
@@ -137,7 +139,8 @@ pub(super) async fn page(ctx: &Context, requested: JobPageRequest) -> Result<Job
         .await
 }
 
-/// The jobs among `ids` that the client asks for and may know. It ends after it has passed about `bytes_max`.
+/// Returns the jobs in `ids` that the client requested and is authorized to see. The page ends after about `bytes_max`
+/// bytes have been scanned.
 async fn page_of(
     ctx: &Context,
     image: &ClusterImage,
@@ -164,7 +167,7 @@ async fn page_of(
     let mut later = image.orders.iter().filter(|state| ids.contains(&state.order.id) && state.order.id > archived);
     let _ = later.try_for_each(|state| visit(facts_of(image, state)));
     let next = is_full.then_some(last_id);
-    // What the metadata has kept of an archived job stands in if the archive has lost it.
+    // If an archived job is missing from the archive, fall back to what the metadata still holds of it.
     let last = next.unwrap_or(*ids.end()).min(archived);
     for state in image.orders.iter().filter(|state| (*ids.start()..=last).contains(&state.order.id)) {
         if let Entry::Vacant(entry) = jobs.entry(state.order.id)
@@ -176,7 +179,7 @@ async fn page_of(
     Ok(JobPage { cluster_id: image.cluster_id.to_string(), orders: jobs.into_values().collect(), next })
 }
 
-/// `facts` without what the client has not asked for or may not know.
+/// Removes the parts of `facts` that the client did not request or is not authorized to see.
 fn visible_facts(ctx: &Context, mut facts: JobDetails, requested: &JobPageRequest) -> Option<JobDetails> {
     let may_know = match facts.topic_id.is_empty() {
         true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
@@ -221,7 +224,7 @@ pub(super) async fn keys(ctx: &Context, _: KeysRequest) -> Result<NodeKeys, ApiE
     Ok(NodeKeys { root: root_of(&ctx.services).unwrap_or_default(), topics, loaded_roots, tier_roots })
 }
 
-/// The fingerprint of the root key that wraps this node's ring.
+/// The fingerprint of the root key that wraps this node's key ring.
 fn root_of(services: &Services) -> Option<String> {
     services.partitions.key_ring().map(|ring| ring.note().root)
 }

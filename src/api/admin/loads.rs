@@ -1,5 +1,5 @@
-//! The loads of the partitions that this broker leads. All topics take one walk over the hosted partitions, on a
-//! blocking thread.
+//! Reports the load of the partitions that this broker leads. The report for all topics makes a single pass over the
+//! hosted partitions, on a blocking thread.
 
 use std::sync::Arc;
 
@@ -45,7 +45,8 @@ pub(super) async fn of_partitions(
     Ok(ctx.services.env.blocking(loads).await)
 }
 
-/// Gives the load of a partition of `topic`, or of any topic, if this broker leads it.
+/// Returns a function that computes the load of a partition of `topic` (of any topic if `None`), provided that this
+/// broker leads it.
 fn measure(services: &Services, topic: Option<TopicId>) -> impl Fn(&Arc<Partition>) -> Option<PartitionLoad> + use<> {
     let traffic = services.partitions.recent_traffic(topic);
     let now_ms = services.partitions.replication().ms_at(services.env.now());

@@ -1,4 +1,5 @@
-//! Commands to mirrors, and their state without the topics and groups that the client may not describe.
+//! Admin requests that control mirrors and report their state. Topics and groups that the client may not describe are
+//! omitted.
 
 use crate::context::Context;
 use crate::mirror_desk::MirrorDesk;
@@ -11,7 +12,7 @@ use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{Failback, MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// A mirror creates ACLs, so a command needs the right to do that.
+/// Executes a mirror command. A mirror creates ACLs, so the caller needs the permission to create them.
 pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec<String>, ApiError> {
     let what = match &command.action {
         MirrorAction::Create(_) => "created".to_owned(),
@@ -55,7 +56,8 @@ pub(super) async fn report(ctx: &Context, _: MirrorsRequest) -> Result<MirrorsRe
     Ok(report)
 }
 
-/// Needs no permission: only a process itself knows its incarnation.
+/// Checks whether an incarnation ID belongs to this cluster. No permission is required, because only the process itself
+/// knows its incarnation ID.
 pub(super) async fn membership(ctx: &Context, requested: MembershipRequest) -> Result<bool, ApiError> {
     let metadata = &ctx.services.metadata;
     let is_registered = metadata.image().brokers.iter().any(|broker| broker.incarnation.0 == requested.incarnation);
@@ -75,7 +77,8 @@ pub(super) async fn takeover(ctx: &Context, requested: TakeoverRequest) -> Resul
     let mut following = Vec::new();
     for (topic, mut note) in image.topics.iter().filter_map(|topic| Some((topic, MirroredTopic::of(&image, topic)?))) {
         following.extend(note.is_closed().then_some(note.source_id));
-        // If it was stopped in the middle of a failback, its log still parts where that would have truncated it.
+        // If the topic was cut over in the middle of a failback, its log still diverges at the offset to which the
+        // failback would have truncated it.
         if let Some(Failback { cuts, epoch, .. }) = Failback::last(&image, topic).filter(|it| !it.cuts.is_empty()) {
             for (index, stop) in (0..).zip(&mut note.stops) {
                 (stop.offset, stop.epoch) =
@@ -97,7 +100,7 @@ pub(super) async fn takeover(ctx: &Context, requested: TakeoverRequest) -> Resul
 
 pub(super) async fn credentials(ctx: &Context, _: CredentialsRequest) -> Result<Vec<UserCredential>, ApiError> {
     ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
-    // Without an authorizer, anyone who can connect would get them.
+    // Without an authorizer, anyone who can connect would receive the credentials.
     if ctx.services.config.load().broker().authorizer_class_name.is_empty() {
         return Err(ApiError::new(
             ErrorCode::SecurityDisabled,

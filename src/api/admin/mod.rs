@@ -1,11 +1,13 @@
-//! The questions beyond Kafka's APIs ([`ottla_admin`]): one row each, and one file for its handler.
+//! Admin requests that extend Kafka's APIs ([`ottla_admin`]). Each has one row in the routing table and a handler in
+//! one of these files.
 //!
-//! A handler is an `async fn(&Context, I) -> Result<I::Answer, ApiError>`. It leaves out of its answer what
-//! [`Context::may`] does not allow the client, and rejects a request with `Context::require`, which audits the denial.
+//! A handler is an `async fn(&Context, I) -> Result<I::Answer, ApiError>`. It omits from its response whatever
+//! [`Context::may`] does not allow the client to see, and rejects a request with `Context::require`, which audits the
+//! denial.
 //!
-//! Invariants: only an order changes anything. A question is read only after the login, and its time
-//! counts for the request quota. The questions of one connection are answered one after the other. A handler never runs
-//! on a worker of the runtime, so it may walk all groups or partitions.
+//! Invariants: only commands change state. A request is parsed only after authentication, and its processing time
+//! counts toward the request quota. The admin requests of one connection are handled sequentially. A handler never runs
+//! on a runtime worker thread, so it may iterate over all groups or partitions.
 
 mod balancing;
 mod clients;
@@ -51,7 +53,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_wire::header;
 use ottla_wire::reply::{Body, ResponseTo};
 
-/// The table. A row reads `SomeInquiry::NAME => run(ctx, json, some::answer).await`.
+/// The routing table. Each row has the form `SomeInquiry::NAME => run(ctx, json, some::answer).await`.
 async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiError> {
     match name {
         NodeStatusRequest::NAME => run(ctx, json, nodes::status).await,
@@ -98,7 +100,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
     }
 }
 
-/// Answers the request in `body`. Later requests of its connection are handled meanwhile.
+/// Handles the admin request in `body`. Later requests on the same connection are processed in the meantime.
 pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
     ctx.spent.as_deref().inspect(|spent| spent.pause());
     let env = ctx.services.env.clone();
@@ -117,13 +119,13 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
     DispatchOutcome::Later(Box::pin(async move { env.aside(answering).await }))
 }
 
-/// The throttle time in a response to a question; `response` is its header and body.
+/// Extracts the throttle time from an admin response. `response` contains the header and the body.
 pub(crate) fn throttle_time(response: &Bytes) -> i32 {
     let Ok((_, body)) = header::parse_response(response, ADMIN_API, 0) else { return 0 };
     ResponseHead::split(&body).map_or(0, |(head, _)| head.throttle_time_ms)
 }
 
-/// Reads the question, awaits its handler, and writes the answer.
+/// Deserializes the request, awaits its handler, and serializes the response.
 async fn run<'a, I: AdminRequest, F: Future<Output = Result<I::Answer, ApiError>>>(
     ctx: &'a Context,
     json: &[u8],

@@ -1,4 +1,5 @@
-//! The state of this node. A layer above this crate watches its health, and answers through a field of `Services`.
+//! Reports the status of this node. Health monitoring runs in a layer above this crate, which supplies the report
+//! through a field of `Services`.
 
 use crate::context::Context;
 use ottla_admin::nodes::{LastBackup, LastBackupRequest, NodeReport, NodeStatusRequest};
@@ -52,7 +53,8 @@ fn may_describe_damaged_topics(ctx: &Context) -> bool {
     partitions.all(|partition| ctx.may(Operation::Describe, ResourceType::Topic, partition.topic()))
 }
 
-/// The details of a mirror's conditions are sentences that name topics.
+/// Returns true if the client may describe all mirrored topics. The details of a mirror's conditions are free text that
+/// contains topic names.
 fn may_describe_mirrored_topics(ctx: &Context) -> bool {
     let mirrors = ctx.services.mirrors.get().into_iter().flat_map(|desk| (desk.report)().mirrors);
     mirrors.flat_map(|mirror| mirror.topics).all(|it| ctx.may(Operation::Describe, ResourceType::Topic, &it.name))

@@ -1,4 +1,5 @@
-//! The refusals of this node: all of them with Describe on the cluster, else those of the asker's own principal.
+//! Lists the refusals recorded on this node. A caller with Describe permission on the cluster sees all of them; other
+//! callers see only those of their own principal.
 
 use crate::context::Context;
 use ottla_admin::refusals::{NodeRefusals, RefusalsRequest, RefusedRequest};

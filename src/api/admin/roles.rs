@@ -1,4 +1,4 @@
-//! Which memberships of roles count.
+//! Reports which role memberships are effective.
 
 use crate::acl_views::NO_AUTHORIZER;
 use crate::context::Context;
@@ -6,7 +6,7 @@ use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleDetails, RolesReque
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// Answers from the image, to a client that may list the ACLs.
+/// Responds from the metadata image. The client needs the permission to list ACLs.
 pub(super) async fn answer(ctx: &Context, request: RolesRequest) -> Result<RoleDetails, ApiError> {
     let security = &ctx.services.logins.settings;
     let settings =

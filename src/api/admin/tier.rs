@@ -1,4 +1,5 @@
-//! What the partitions that this broker leads have in the tier, and whether they are encrypted; and rebuilds.
+//! Reports the tiered storage data and encryption status of the partitions that this broker leads, and handles manifest
+//! rebuilds.
 
 use std::time::Duration;
 
@@ -13,13 +14,14 @@ use ottla_metadata::tier::{TierNote, TierOwner, TierStanding, indexes_of};
 use ottla_metadata::{ClusterImage, ManifestChange, change_manifest};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// The memory that a run takes while a rebuild holds it. A rebuild may use half of the memory limit.
+/// The memory used per run during a manifest rebuild. A rebuild may use half of the memory limit.
 const REBUILT_RUN_BYTES: u64 = 400;
-/// A rebuild lists all runs in the metadata until they are indexed again. More would not fit into a restore point.
+/// A rebuild lists all runs in the metadata until they are indexed again. More runs than this would not fit into a
+/// restore point.
 const REBUILT_RUNS_MAX: u64 = 20_000_000;
-/// How often the start of a rebuild is retried after the claim on the bucket has changed.
+/// How many times the start of a rebuild is retried after the claim on the bucket has changed.
 const START_RETRIES: u32 = 5;
-/// How long this broker's metadata may take to show such a change.
+/// How long to wait for a renewed claim on the bucket to appear in this broker's metadata.
 const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn answer(ctx: &Context, requested: TierRequest) -> Result<TierReport, ApiError> {
@@ -98,7 +100,8 @@ fn invalid(why: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, why)
 }
 
-/// A rebuild cannot be cancelled, and tiered topics reject writes until it ends. So one that cannot end must not start.
+/// Rejects a rebuild that is too large to finish. A rebuild cannot be cancelled, and tiered topics reject writes until
+/// it ends, so such a rebuild must not start.
 fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), ApiError> {
     let runs: u64 = indexes_of(&image.tier).summaries().map(|(_, summary)| u64::from(summary.runs)).sum();
     rebuild_obstacle(runs, memory_bytes as u64).map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidRequest, why)))

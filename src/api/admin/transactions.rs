@@ -1,7 +1,8 @@
-//! Open transactions: in the partitions that this broker leads, and among the ids that it coordinates.
+//! Reports open transactions, both in the partitions that this broker leads and for the transactional IDs that it
+//! coordinates.
 //!
-//! Invariant: a shard counts as complete only if it has answered every request. A transaction is told also to a client
-//! that may not learn its id, because a transaction without an owner can be aborted.
+//! Invariant: a shard is considered complete only if it has responded to every request. A transaction is reported even
+//! to a client that may not see its transactional ID, because a transaction without an owner can be aborted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const UNDER_WAY: [TransactionState; 3] =
     [TransactionState::Ongoing, TransactionState::PrepareCommit, TransactionState::PrepareAbort];
-/// A shard answers only once what it has decided is committed, which it may never be.
+/// How long to wait for a shard. A shard responds only after its decisions are committed, which may never happen.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Takes the lock of each hosted partition once, on a blocking thread.

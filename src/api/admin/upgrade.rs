@@ -49,7 +49,8 @@ pub(super) async fn report(ctx: &Context, _: UpgradeRequest) -> Result<UpgradeRe
     })
 }
 
-/// A broker outside the quorum learns of the voters only through its health checks.
+/// Returns the quorum voters as seen by a broker outside the quorum, which learns about them only through its health
+/// checks.
 async fn voters_seen_by_observer(ctx: &Context) -> Vec<BrokerId> {
     let reporter = ctx.services.node_reporter.get().filter(|_| ctx.services.metadata.controllers().is_empty());
     match reporter.and_then(|report| report(NodeStatusRequest::default())) {

@@ -1,4 +1,4 @@
-//! The groups whose coordinator assigns: their heartbeats name topics, and their descriptions show some.
+//! Authorization for groups with coordinator-side assignment, whose heartbeats and descriptions contain topic names.
 
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -24,7 +24,7 @@ use crate::streams_messages::{
 };
 use ottla_base::error::ErrorCode;
 
-/// What is said of a group instead of its members.
+/// The error message returned instead of a group's members if the client may not describe one of its topics.
 const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 
 /// `$shown` are the fields of a described member that hold assignments.
@@ -161,7 +161,7 @@ authorized!(DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, |
         &mut request.topics,
         |topic| access.topic(&topic.topic_name),
         |answer: &mut DeleteShareGroupOffsetsResponse, topic, code| {
-            // An error of the group stands for all topics.
+            // A group-level error applies to all topics.
             if answer.error_code != 0 {
                 return;
             }

@@ -1,4 +1,4 @@
-//! Denials of the requests about share groups.
+//! Authorization for share group state requests.
 
 use kafka_protocol::messages::{
     delete_share_group_state_response, initialize_share_group_state_response, read_share_group_state_response,
@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 
 use super::*;
 
-/// Requests between brokers, which are refused partition by partition.
+/// For inter-broker requests whose denial is reported per partition.
 macro_rules! refused_by_partition {
     ($($request:ident => $answer:ident: $module:ident::$result:ident),* $(,)?) => {
         $(authorized!($request => $answer, |request, access| {

@@ -1,6 +1,7 @@
-//! Decodes the body of a request for its handler, and encodes the handler's answer.
+//! Decodes a request body for its handler, and encodes the handler's response.
 //!
-//! Invariant: a response that its version cannot express is a bug: it is logged as an error and closes the connection.
+//! Invariant: a response that cannot be encoded in the request's version is a bug. It is logged as an error and closes
+//! the connection.
 
 use std::any::Any;
 
@@ -16,9 +17,9 @@ use ottla_base::error::ErrorCode;
 use ottla_wire::reply::{IntoResponse, NotEncodable, Response, ResponseTo};
 use ottla_wire::{bridge, schema, text};
 
-/// The result of dispatching a request, once everything that must keep the order of the connection is done.
+/// The result of dispatching a request, once all work that must follow the connection's request order is complete.
 pub enum DispatchOutcome {
-    /// The response is there.
+    /// The response is ready.
     Now(Response),
     /// The response comes later; `None` closes the connection instead.
     Later(BoxFuture<'static, Option<Response>>),
@@ -41,7 +42,7 @@ impl DispatchOutcome {
     }
 }
 
-/// Decodes a body that the guard has passed; `None` closes the connection.
+/// Decodes a body that the guard has validated. `None` closes the connection.
 pub(crate) fn decode<Q: Decodable>(ctx: &Context, body: Bytes) -> Option<Q> {
     let api_key = ctx.request.api_key;
     let version = ctx.request.version;
@@ -55,8 +56,8 @@ pub(crate) fn decode<Q: Decodable>(ctx: &Context, body: Bytes) -> Option<Q> {
     }
 }
 
-/// Decodes a body of `version`, over the bridge where the protocol crate lacks it; and what is behind it. Strings need
-/// not be UTF-8.
+/// Decodes a body of `version`, through the bridge if the protocol crate lacks that version, and also returns the
+/// trailing bytes. Strings need not be valid UTF-8.
 pub(crate) fn decode_in<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<(Q, Bytes), String> {
     decode_utf8(api_key, version, body.clone()).or_else(|refusal| {
         let rewritten = schema::request(api_key, version).and_then(|shape| text::in_utf8(shape, &body).ok()?);
@@ -70,7 +71,7 @@ fn decode_utf8<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<
     Ok((request, body))
 }
 
-/// Encodes the answer of a handler, now or as soon as it is there.
+/// Encodes a handler's response, either now or as soon as it is ready.
 pub(crate) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> DispatchOutcome {
     match reply {
         Reply::Now(response) => respond(&ctx, response).map_or(DispatchOutcome::Close, DispatchOutcome::Now),
@@ -83,7 +84,7 @@ pub(crate) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> Dispatch
 fn respond<A: IntoResponse>(ctx: &Context, reply: A) -> Option<Response> {
     let to = ResponseTo::from(&ctx.request);
     let ResponseTo { api_key, correlation_id, .. } = to;
-    // To walk the encoded answer would cost a small produce request two percent.
+    // Scanning the encoded response for errors would add two percent to the cost of a small Produce request.
     let produced = (&reply as &dyn Any).downcast_ref::<ProduceResponse>();
     let is_clean = (&reply as &dyn Any).downcast_ref().is_some_and(has_no_errors);
     let is_walked = A::IS_MESSAGE && produced.is_none() && !is_clean;
@@ -119,7 +120,8 @@ fn respond<A: IntoResponse>(ctx: &Context, reply: A) -> Option<Response> {
     Some(response)
 }
 
-/// Walking the encoded form of a large Metadata response would take as long as encoding it.
+/// True if a Metadata response contains no errors. Scanning the encoded form of a large response would take as long as
+/// encoding it.
 fn has_no_errors(response: &MetadataResponse) -> bool {
     let is_clean = |topic: &MetadataResponseTopic| {
         topic.error_code == 0 && topic.partitions.iter().all(|partition| partition.error_code == 0)

@@ -1,4 +1,4 @@
-//! The way of a request that a fault of `ottla dev` waits for ([`crate::faults`]).
+//! Dispatches a request that matches a fault injected through `ottla dev` ([`crate::faults`]).
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::handlers::api_versions;
 use crate::table::{API_VERSIONS, Api};
 use ottla_base::error::ErrorCode;
 
-/// `None` unless this is the request of a client, and a fault waits for it.
+/// Returns `None` unless this is a client request that matches an injected fault.
 pub(super) fn target(ctx: &Context) -> Option<Arc<FaultTarget>> {
     let target = FaultTarget::of(ctx.services.faults.get()?, ctx.services.node, &ctx.request)?;
     let from = &ctx.connection;
@@ -20,7 +20,7 @@ pub(super) fn target(ctx: &Context) -> Option<Arc<FaultTarget>> {
     (!is_internal).then(|| Arc::new(target))
 }
 
-/// Runs the handler of a request that a fault waits for.
+/// Runs the handler of a request that matches an injected fault.
 pub(super) async fn handle(
     ctx: Context,
     target: Arc<FaultTarget>,
@@ -34,7 +34,8 @@ pub(super) async fn handle(
     if !is_for_controller(&ctx, api) {
         return disturb(&ctx, target, run(faulty, api, body).await);
     }
-    // The controller would get the request as it came. So an error for one topic is the error of all, given here.
+    // The request would be forwarded to the controller unchanged, so an error for one topic is applied to all topics
+    // and returned here.
     if let Some(access) = faulty.access() {
         (api.authorizes)(&access.for_faults_only(), body.clone());
     }
@@ -45,7 +46,8 @@ pub(super) async fn handle(
     disturb(&ctx, target, outcome)
 }
 
-/// Delays or drops the answer, if a fault says so. That is decided when it is there: until then an error may come.
+/// Delays or drops the response if a fault requires it. This is decided once the response is ready, because an error
+/// fault may still apply until then.
 fn disturb(ctx: &Context, target: Arc<FaultTarget>, outcome: DispatchOutcome) -> DispatchOutcome {
     if !matches!(outcome, DispatchOutcome::Now(_) | DispatchOutcome::Later(_)) {
         return outcome;

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn (25): the offsets of a group become part of a transaction.
+//! AddOffsetsToTxn (25): adds a consumer group's offsets to a transaction.
 //!
 //! v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4: TRANSACTION_ABORTABLE. Producers that commit
 //! offsets with TxnOffsetCommit v5 do not send this request.

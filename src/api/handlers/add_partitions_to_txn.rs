@@ -1,7 +1,7 @@
-//! AddPartitionsToTxn (24): partitions become part of a transaction, or are looked up in it.
+//! AddPartitionsToTxn (24): adds partitions to a transaction, or verifies that they are part of it.
 //!
-//! v0-3: from a producer, for one transaction. v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4:
-//! from a broker, on behalf of producers, for many transactions; it may ask only to verify them (KIP-890). v5:
+//! v0-3: sent by a producer, for one transaction. v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible.
+//! v4: sent by a broker on behalf of producers, for many transactions; it may request verification only (KIP-890). v5:
 //! TRANSACTION_ABORTABLE.
 //!
 //! Either all partitions are added or none: if one is UNKNOWN_TOPIC_OR_PARTITION, the others get
@@ -92,7 +92,7 @@ fn topic(topic: &AddPartitionsToTxnTopic) -> TransactionTopic {
     TransactionTopic { topic: topic.name.as_str().into(), partitions: topic.partitions.clone() }
 }
 
-/// The codes of all partitions, if one does not exist.
+/// Returns an error code for every partition if any partition does not exist.
 fn missing(image: &ClusterImage, topics: &[AddPartitionsToTxnTopic]) -> Option<Vec<ErrorCode>> {
     let exists = |topic: &AddPartitionsToTxnTopic, index| {
         image.topics.by_name(&topic.name).is_some_and(|topic| topic.partition(index).is_some())

@@ -1,6 +1,6 @@
-//! AddRaftVoter (80): a controller that follows the quorum becomes one of its voters (KIP-853).
+//! AddRaftVoter (80): promotes a controller that follows the quorum to a voter (KIP-853).
 //!
-//! v1: the answer may come before the change is committed, for controllers that join by themselves (KIP-1186).
+//! v1: the response may be sent before the change is committed, for controllers that join automatically (KIP-1186).
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use ottla_metadata::{Member, MemberEndpoint, Metadata};
 use ottla_peer::Address;
 use ottla_wire::bridge;
 
-/// Adds the voter, on the leader of the quorum.
+/// Adds the voter. Runs on the quorum leader.
 pub async fn handle(ctx: &Context, request: AddRaftVoterRequest) -> Reply<AddRaftVoterResponse> {
     Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let response = AddRaftVoterResponse::default();

@@ -1,6 +1,6 @@
-//! AllocateProducerIds (67): a broker takes a block of producer ids from the active controller (KIP-730).
+//! AllocateProducerIds (67): a broker obtains a block of producer IDs from the active controller (KIP-730).
 //!
-//! One version.
+//! There is only one version.
 
 use kafka_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId as WireProducerId};
 
@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::ids::BrokerId;
 
-/// Asks the quorum, and answers once the block is taken in the image.
+/// Submits the allocation to the quorum, and responds once the block is recorded in the image.
 pub async fn handle(ctx: &Context, request: AllocateProducerIdsRequest) -> Reply<AllocateProducerIdsResponse> {
     let broker = BrokerId(request.broker_id.0);
     let epoch = request.broker_epoch;

@@ -1,7 +1,8 @@
-//! AlterClientQuotas (49): sets and removes quotas of users, client ids, pairs of these, and addresses (KIP-546).
+//! AlterClientQuotas (49): sets and removes quotas for users, client IDs, user and client ID pairs, and IP addresses
+//! (KIP-546).
 //!
-//! v0: the first. v1: flexible. Each entity changes as a whole or not at all, and answers for itself; one that is named
-//! twice answers once, refused. The address of an entity may be a host name, if it can be resolved here.
+//! v0: initial version. v1: flexible. Each entity is changed atomically and has its own result. An entity that is named
+//! twice is rejected, with a single result. The address of an entity may be a host name if this node can resolve it.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,10 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::{listed, made};
 use ottla_metadata::{QuotaAlteration, QuotaEntity, QuotaName, duplicate_quota_entity};
 
-/// The parts of an entity as the client named them; of a part that is named twice the last counts.
+/// The components of an entity as given by the client. If a component is given twice, the last value wins.
 type EntityParts = BTreeMap<String, QuotaName>;
 
-/// Asks the quorum to alter what is well formed, and answers once the changes are in the image.
+/// Submits the well-formed changes to the quorum, and responds once they are in the image.
 pub async fn handle(ctx: &Context, request: AlterClientQuotasRequest) -> Reply<AlterClientQuotasResponse> {
     let mut judged: Vec<(EntityParts, Result<QuotaAlteration, ApiError>)> = Vec::with_capacity(request.entries.len());
     let mut places: BTreeMap<EntityParts, usize> = BTreeMap::new();
@@ -75,7 +76,7 @@ fn parts(entry: &EntryData) -> EntityParts {
     entry.entity.iter().map(part).collect()
 }
 
-/// What one entity asks for, if it is an entity.
+/// Parses the quota changes for one entity, and fails if the entity is invalid.
 async fn alteration(ctx: &Context, parts: &EntityParts, ops: &[OpData]) -> Result<QuotaAlteration, ApiError> {
     let entity = QuotaEntity::of(parts)?;
     if let QuotaEntity::Ip(Some(host)) = &entity

@@ -1,7 +1,7 @@
-//! AlterConfigs (33): gives topics and brokers these settings and no others; deprecated, but old clients use it.
+//! AlterConfigs (33): replaces all settings of topics and brokers. It is deprecated, but old clients use it.
 //!
-//! v0-1: the same. v2: flexible. A setting that is not named goes back to its default, which is why KIP-339 replaced
-//! this API. Otherwise as IncrementalAlterConfigs; loggers are no resource here.
+//! v0-1: identical. v2: flexible. A setting that is not named reverts to its default, which is why KIP-339 replaced
+//! this API. Otherwise it behaves like IncrementalAlterConfigs, except that broker loggers are not supported.
 
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -15,7 +15,7 @@ use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::error::ApiError;
 
-/// Asks the quorum to replace what is well formed, and answers once the changes are in the image.
+/// Submits the well-formed replacements to the quorum, and responds once the changes are in the image.
 pub async fn handle(ctx: &Context, request: AlterConfigsRequest) -> Reply<AlterConfigsResponse> {
     let configs: Vec<Vec<AlterableConfig>> = request.resources.iter().map(sets).collect();
     let known = request.resources.iter().zip(&configs).filter(|(asked, _)| is_known(asked.resource_type));
@@ -37,7 +37,7 @@ fn asked<'a>(resource: &'a AlterConfigsResource, configs: &'a [AlterableConfig])
     RequestedAlteration { kind: resource.resource_type, name: resource.resource_name.as_str(), configs, replace: true }
 }
 
-/// The settings as operations, which set.
+/// Converts the settings into SET operations.
 fn sets(resource: &AlterConfigsResource) -> Vec<AlterableConfig> {
     let set = |config: &kafka_protocol::messages::alter_configs_request::AlterableConfig| {
         AlterableConfig::default().with_name(config.name.clone()).with_value(config.value.clone())

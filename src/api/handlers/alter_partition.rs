@@ -1,6 +1,6 @@
 //! AlterPartition (56): a leader proposes an ISR to the active controller (KIP-497).
 //!
-//! v2: topics by id. v3: every member with the broker epoch under which it fetched (KIP-903).
+//! v2: topics are identified by ID. v3: every ISR member includes the broker epoch under which it fetched (KIP-903).
 
 use kafka_protocol::messages::alter_partition_request::{PartitionData as Proposal, TopicData as Proposals};
 use kafka_protocol::messages::alter_partition_response::{PartitionData, TopicData};
@@ -12,10 +12,10 @@ use crate::translate::broker_ids;
 use ottla_base::ids::{BrokerId, TopicId};
 use ottla_metadata::{AlterPartition, Altered};
 
-/// The epoch of a request that names none.
+/// The broker epoch used when the request does not include one.
 const UNCHECKED: i64 = -1;
 
-/// Asks the quorum, and answers once the ISRs are in the image.
+/// Submits the proposals to the quorum, and responds once the ISRs are in the image.
 pub async fn handle(ctx: &Context, request: AlterPartitionRequest) -> Reply<AlterPartitionResponse> {
     let sender = BrokerId(request.broker_id.0);
     let epoch = request.broker_epoch;
@@ -49,7 +49,7 @@ fn members(version: i16, partition: &Proposal) -> Vec<(BrokerId, i64)> {
     members.map(|member| (BrokerId(member.broker_id.0), member.broker_epoch)).collect()
 }
 
-/// The outcomes in the shape of the request, in whose order they are.
+/// Groups the outcomes, which are in request order, by topic as in the request.
 fn topics(requested: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
     let mut altered = altered.into_iter();
     let of_topic = |topic: &Proposals| {

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments (45): moves the replicas of partitions, or cancels a reassignment (KIP-455).
 //!
-//! v0: flexible from the start. v1: whether the number of replicas may change (KIP-860). Null replicas cancel the
-//! reassignment that is under way. Each partition has its own error.
+//! v0: flexible from the start. v1: whether the replication factor may change (KIP-860). A null replica list cancels
+//! the ongoing reassignment. Each partition has its own error code.
 
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignableTopic;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -16,7 +16,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::{listed, made};
 use ottla_metadata::Reassignment;
 
-/// Asks the quorum, and answers once the reassignments are in the image.
+/// Submits the reassignments to the quorum, and responds once they are in the image.
 pub async fn handle(
     ctx: &Context,
     request: AlterPartitionReassignmentsRequest,
@@ -51,7 +51,7 @@ fn reassignments(topic: &ReassignableTopic) -> Vec<Reassignment> {
     reassignments.collect()
 }
 
-/// The outcomes, which are in the order of the request, by topic.
+/// Groups the outcomes, which are in request order, by topic.
 fn responses(topics: &[ReassignableTopic], outcomes: Vec<Result<(), ApiError>>) -> Vec<ReassignableTopicResponse> {
     let mut outcomes = outcomes.into_iter();
     let mut next = || outcomes.next().unwrap_or(Err(ErrorCode::UnknownServerError.into()));

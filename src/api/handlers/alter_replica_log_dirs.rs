@@ -1,10 +1,11 @@
 //! AlterReplicaLogDirs (34): moves partitions to other data directories of this broker (KIP-113).
 //!
-//! v1: the first that is served. v2: flexible. The move goes on in the background, DescribeLogDirs shows how far; a
-//! request for the replica's current directory cancels a move that is under way. An unknown directory gets
+//! v1: the oldest supported version. v2: flexible. The move continues in the background, and DescribeLogDirs shows its
+//! progress. A request for the replica's current directory cancels an ongoing move. An unknown directory gets
 //! LOG_DIR_NOT_FOUND, an offline directory or replica KAFKA_STORAGE_ERROR, and a cordoned directory
-//! INVALID_REPLICA_ASSIGNMENT. A replica that is not here gets REPLICA_NOT_AVAILABLE, or UNKNOWN_TOPIC_OR_PARTITION if
-//! the cluster does not know it; if it is assigned to this broker later, it is created in that directory.
+//! INVALID_REPLICA_ASSIGNMENT. A replica that this broker does not host gets REPLICA_NOT_AVAILABLE, or
+//! UNKNOWN_TOPIC_OR_PARTITION if the cluster does not know it; if it is assigned to this broker later, it is created in
+//! the requested directory.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +19,11 @@ use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicName};
 
-/// Answers for each partition by itself.
+/// Returns a separate result for each partition.
 pub async fn handle(ctx: &Context, request: AlterReplicaLogDirsRequest) -> Reply<AlterReplicaLogDirsResponse> {
     let image = ctx.services.metadata.image();
     let config = ctx.services.config.load_full();
-    // A partition that is named with two directories counts with the last one, as in Kafka.
+    // If a partition is listed under two directories, the last one wins, as in Kafka.
     let mut outcomes: BTreeMap<WireTopicName, BTreeMap<PartitionIndex, ErrorCode>> = BTreeMap::new();
     for directory in request.dirs {
         for topic in directory.topics {
@@ -48,7 +49,7 @@ pub async fn handle(ctx: &Context, request: AlterReplicaLogDirsRequest) -> Reply
     Reply::Now(AlterReplicaLogDirsResponse::default().with_results(outcomes.into_iter().map(topic).collect()))
 }
 
-/// Clients of this API know `ReplicaNotAvailable` for a partition that the broker does not host.
+/// Clients of this API expect `ReplicaNotAvailable` for a partition that the broker does not host.
 fn known(code: ErrorCode) -> ErrorCode {
     if code == ErrorCode::NotLeaderOrFollower { ErrorCode::ReplicaNotAvailable } else { code }
 }

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets (91): a share group without members reads from other offsets on (KIP-932).
+//! AlterShareGroupOffsets (91): sets the start offsets of a share group that has no members (KIP-932).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! AlterUserScramCredentials (51): sets and removes SCRAM credentials of users (KIP-554).
+//! AlterUserScramCredentials (51): sets and removes users' SCRAM credentials (KIP-554).
 //!
-//! v0: the first, flexible. The client derives the salted password; the password itself does not travel. Each user
-//! answers once, and may be named once.
+//! v0: initial version, flexible. The client derives the salted password, so the password itself is never sent. Each
+//! user may be named only once and gets one result.
 
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -15,7 +15,7 @@ use ottla_metadata::{ScramAlterations, ScramUpsertion};
 use ottla_security::Secret;
 use ottla_security::scram::ScramMechanism;
 
-/// Answers once the credentials are in the image.
+/// Responds once the credentials are in the image.
 pub async fn handle(
     ctx: &Context,
     request: AlterUserScramCredentialsRequest,

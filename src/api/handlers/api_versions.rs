@@ -1,18 +1,18 @@
-//! ApiVersions: which APIs and versions are served here, and which features the cluster has.
+//! ApiVersions: the APIs and versions that this listener serves, and the cluster's features.
 //!
-//! v0 key ranges · v1 throttle time · v3 flexible body, client software name and version in the request, features in
-//! the response (KIP-482, KIP-511, KIP-584) · v4 features whose lowest level is 0 are listed too (KAFKA-17011) · v5 the
-//! cluster and the node that the client believes to reach: any other broker answers REBOOTSTRAP_REQUIRED, and the
-//! client starts over from its bootstrap servers (KIP-1242).
+//! v0: version ranges per API key. v1: throttle time. v3: flexible body, client software name and version in the
+//! request, features in the response (KIP-482, KIP-511, KIP-584). v4: features whose lowest level is 0 are listed too
+//! (KAFKA-17011). v5: the cluster and node that the client expects to reach; any other broker responds with
+//! REBOOTSTRAP_REQUIRED, and the client starts over from its bootstrap servers (KIP-1242).
 //!
-//! The response header is always the oldest one. A version that we do not know is answered in v0 with
-//! UNSUPPORTED_VERSION and with ApiVersions as the only key, so that the client can choose a lower one; dispatch does
-//! that, with [`unknown_version`].
+//! The response always uses the oldest header version. An unknown request version gets a v0 response with
+//! UNSUPPORTED_VERSION and ApiVersions as the only key, so that the client can choose a lower version. The dispatcher
+//! sends that response, using [`unknown_version`].
 //!
-//! The telemetry APIs are named while a client-metrics subscription exists. Kafka names them if a reporter that takes
-//! client metrics is configured; here the broker itself takes them. The private API for questions is named only to
-//! Ottla's own client. So is the feature `ottla.version`, unless an upgrade waits to be finalized: Kafka's tools
-//! and tests otherwise see exactly Kafka's features.
+//! The telemetry APIs are advertised while a client metrics subscription exists. Kafka advertises them if a reporter
+//! that receives client metrics is configured; here the broker itself receives them. The private API for admin requests
+//! is advertised only to Ottla's own client. So is the feature `ottla.version`, unless an upgrade is waiting to be
+//! finalized, so that Kafka's tools and tests otherwise see exactly Kafka's features.
 
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, EnvelopeRequest};
@@ -40,7 +40,7 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
             return Reply::Now(ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
         }
         let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
-        // A client may ask again; what it said first stays.
+        // A client may send ApiVersions again. The first name and version are kept.
         let _ = ctx.connection.client_software.set(software);
         if ctx.request.version >= 5 && !ctx.connection.controller && is_misdirected(ctx, &request.unknown_tagged_fields)
         {
@@ -65,39 +65,39 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
     Reply::Now(response(version, apis, &features))
 }
 
-/// True if the client names a cluster without a node of it, or the other way round.
+/// True if the client sends a cluster ID without a node ID, or the reverse.
 fn names_half(aside: &bridge::Aside) -> bool {
     let has_node = bridge::carried_i32(aside, bridge::NODE_ID).is_some_and(|node| node != -1);
     bridge::carried_text(aside, bridge::CLUSTER_ID).is_some() != has_node
 }
 
-/// True if the client names a cluster, and it or the node is not this one.
+/// True if the client sends a cluster ID, and the cluster ID or the node ID does not match this broker.
 fn is_misdirected(ctx: &Context, aside: &bridge::Aside) -> bool {
     let Some(cluster) = bridge::carried_text(aside, bridge::CLUSTER_ID) else { return false };
     let ours = ctx.services.metadata.image().cluster_id.to_string();
     cluster != ours || bridge::carried_i32(aside, bridge::NODE_ID) != Some(ctx.services.node.0)
 }
 
-/// The answer to a version that we do not know; to be encoded as version 0.
+/// The response to an unknown ApiVersions version. It must be encoded as version 0.
 pub fn unknown_version() -> ApiVersionsResponse {
     let own = APIS.iter().filter(|api| api.key == table::API_VERSIONS).map(|api| range(api, false, false)).collect();
     ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(own)
 }
 
-/// The response to ApiVersions in a version that we do not know.
+/// Encodes the response to an ApiVersions request with an unknown version.
 pub(crate) fn reject_unknown_version(correlation_id: i32) -> DispatchOutcome {
     let to = ResponseTo { api_key: table::API_VERSIONS, version: 0, correlation_id };
     encode(to, unknown_version()).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
 }
 
-/// The features that ApiVersions names.
+/// The features that ApiVersions reports.
 struct FeatureLevels {
-    /// Offset of the newest metadata record: grows with every change.
+    /// The offset of the latest metadata record, which increases with every change.
     epoch: i64,
     levels: Vec<FeatureLevel>,
 }
 
-/// One feature: the levels that this broker supports and the one that the cluster has agreed on; 0 is off.
+/// One feature: the levels that this broker supports, and the cluster's finalized level. Level 0 means disabled.
 struct FeatureLevel {
     name: &'static str,
     min: i16,
@@ -105,7 +105,7 @@ struct FeatureLevel {
     finalized: i16,
 }
 
-/// The features that this broker supports, at the levels that the image has.
+/// Returns the features that this broker supports, with their finalized levels from the image.
 fn feature_levels(image: &ClusterImage) -> FeatureLevels {
     let levels = supported_features().iter().map(|feature| {
         let SupportedFeature { name, min, max, .. } = *feature;

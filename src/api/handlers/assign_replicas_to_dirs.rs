@@ -12,7 +12,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::DirectoryAssignment;
 
-/// Asks the quorum, and answers once the directories are in the image.
+/// Submits the assignments to the quorum, and responds once the directories are in the image.
 pub async fn handle(ctx: &Context, request: AssignReplicasToDirsRequest) -> Reply<AssignReplicasToDirsResponse> {
     let broker = BrokerId(request.broker_id.0);
     let epoch = request.broker_epoch;
@@ -37,7 +37,7 @@ fn assignments(directory: &Asked) -> Vec<DirectoryAssignment> {
     assignments
 }
 
-/// The outcomes in the shape of the request, in whose order they are.
+/// Groups the outcomes, which are in request order, by directory and topic as in the request.
 fn directories(requested: &[Asked], outcomes: Vec<Result<(), ErrorCode>>) -> Vec<DirectoryData> {
     let mut outcomes = outcomes.into_iter();
     let mut directories = Vec::with_capacity(requested.len());

@@ -1,7 +1,7 @@
-//! BrokerHeartbeat (63): a broker tells the active controller that it is alive, and whether it wants to be fenced or to
-//! shut down (KIP-631).
+//! BrokerHeartbeat (63): a broker reports to the active controller that it is alive, and whether it wants to be fenced
+//! or to shut down (KIP-631).
 //!
-//! v1: directories that have failed (KIP-858). v2: directories that take no new partitions (KIP-1066).
+//! v1: failed directories (KIP-858). v2: cordoned directories, which accept no new partitions (KIP-1066).
 
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
@@ -11,7 +11,7 @@ use ottla_base::ids::BrokerId;
 use ottla_metadata::Heartbeat;
 use ottla_wire::bridge::cordoned_dirs;
 
-/// Asks the quorum, and answers once what the heartbeat means is in the image.
+/// Submits the heartbeat to the quorum, and responds once any resulting changes are in the image.
 pub async fn handle(ctx: &Context, request: BrokerHeartbeatRequest) -> Reply<BrokerHeartbeatResponse> {
     let version = ctx.request.version;
     let heartbeat = Heartbeat {

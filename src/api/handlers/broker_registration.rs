@@ -1,6 +1,6 @@
-//! BrokerRegistration (62): a broker asks the active controller to be part of the cluster (KIP-631).
+//! BrokerRegistration (62): a broker registers with the active controller to join the cluster (KIP-631).
 //!
-//! v1: migration from ZooKeeper, which is refused. v2: directory ids (KIP-858). v3: the broker's previous epoch
+//! v1: migration from ZooKeeper, which is rejected. v2: directory IDs (KIP-858). v3: the broker's previous epoch
 //! (KIP-966). v4: features whose lowest level is 0.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{Endpoint, Registration, protocol_name};
 
-/// Asks the quorum, and answers once the registration is in the image.
+/// Submits the registration to the quorum, and responds once it is in the image.
 pub async fn handle(ctx: &Context, request: BrokerRegistrationRequest) -> Reply<BrokerRegistrationResponse> {
     let id = request.broker_id.0;
     let cluster_id = request.cluster_id.to_string();

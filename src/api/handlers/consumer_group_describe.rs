@@ -1,8 +1,9 @@
-//! ConsumerGroupDescribe (69): the members of consumer groups, what they have and what they are to have (KIP-848).
+//! ConsumerGroupDescribe (69): the members of consumer groups, with their current and target assignments (KIP-848).
 //!
-//! v1: whether a member speaks the classic protocol.
+//! v1: whether a member uses the classic protocol.
 //!
-//! A group with a topic that the client may not describe is refused without its members.
+//! A group with a topic that the client may not describe is returned with an authorization error and without its
+//! members.
 
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId as WireGroupId};
@@ -17,7 +18,7 @@ use ottla_coordinator::group::{
 };
 use ottla_metadata::ClusterImage;
 
-/// The number of a member that speaks the classic protocol, and of one that speaks the new one.
+/// The member type codes for the classic protocol and the new consumer protocol.
 const MEMBER_TYPES: [i8; 2] = [0, 1];
 
 /// Describes every group in the order of the request.
@@ -69,7 +70,7 @@ fn member(image: &ClusterImage, member: ConsumerMemberDescription) -> Member {
         .with_member_type(MEMBER_TYPES[usize::from(is_modern)])
 }
 
-/// Partitions by the names of their topics; those of topics that are gone are left out.
+/// Converts an assignment, adding the topic names. Deleted topics are omitted.
 fn assignment(image: &ClusterImage, partitions: PartitionsByTopic) -> Assignment {
     let topic = |(id, partitions)| {
         let topic = image.topics.by_id(id)?;

@@ -22,7 +22,7 @@ use ottla_coordinator::group::{ConsumerGroupHeartbeat, MemberAlive, PartitionSet
 
 /// From this version on a member needs an id to join.
 const CLIENTS_CHOOSE_IDS: i16 = 1;
-/// The timeout of a request that does not name one.
+/// The timeout value that means the request does not specify one.
 const NO_TIMEOUT: i32 = -1;
 
 /// Sends the heartbeat to the group's coordinator.

@@ -1,7 +1,8 @@
-//! CreateAcls (30): allows or denies operations on resources.
+//! CreateAcls (30): creates ACLs that allow or deny operations on resources.
 //!
-//! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
-//! every version refuses each creation with SECURITY_DISABLED. An ACL that exists already is no error.
+//! v1: the oldest version that Kafka 4 supports, with pattern types. v2: flexible. v3: users as resources. Without an
+//! authorizer, every version rejects each creation with SECURITY_DISABLED. Creating an ACL that already exists is not
+//! an error.
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -17,7 +18,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::{AdminChange, made};
 use ottla_security::acl::Acl;
 
-/// Answers once the valid ACLs are in the image.
+/// Responds once the valid ACLs are in the image.
 pub async fn handle(ctx: &Context, request: CreateAclsRequest) -> Reply<CreateAclsResponse> {
     let wanted: Vec<Result<Acl, ApiError>> = request.creations.iter().map(|creation| acl(ctx, creation)).collect();
     let valid: Vec<Acl> = wanted.iter().flatten().cloned().collect();

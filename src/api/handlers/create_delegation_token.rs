@@ -1,9 +1,9 @@
-//! CreateDelegationToken (38): a token with which others log in as its owner (KIP-48).
+//! CreateDelegationToken (38): creates a token that lets other clients authenticate as its owner (KIP-48).
 //!
-//! v1: the first that Kafka 4 serves. v2: flexible. v3: a token for another owner, and the principal that asked for it
-//! (KIP-373). A refusal names the owner, too.
+//! v1: the oldest version that Kafka 4 supports. v2: flexible. v3: tokens for another owner, and the requester
+//! principal (KIP-373). An error response also includes the owner.
 //!
-//! A token has the roles of its owner, and no groups.
+//! A token has its owner's roles, but no groups.
 
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
@@ -17,10 +17,10 @@ use ottla_metadata::DelegationToken;
 use ottla_security::acl::Permission;
 use ottla_security::roles::is_collective;
 
-/// The first version that names the principal that asked.
+/// The first version that includes the requester principal.
 const NAMES_REQUESTER_SINCE: i16 = 3;
 
-/// Answers once the token is in the image.
+/// Responds once the token is in the image.
 pub async fn handle(ctx: &Context, request: CreateDelegationTokenRequest) -> Reply<CreateDelegationTokenResponse> {
     let owner = owner(ctx, &request);
     let response = CreateDelegationTokenResponse::default()
@@ -47,7 +47,7 @@ pub async fn handle(ctx: &Context, request: CreateDelegationTokenRequest) -> Rep
     })
 }
 
-/// Whom the token is for: the client, unless it names another owner.
+/// Returns the token's owner, which is the client unless the request names another principal.
 fn owner(ctx: &Context, request: &CreateDelegationTokenRequest) -> Principal {
     let name = request.owner_principal_name.as_ref().filter(|name| !name.is_empty());
     match (name, &request.owner_principal_type) {
@@ -70,7 +70,7 @@ fn check(ctx: &Context, request: &CreateDelegationTokenRequest, owner: &Principa
     (are_users && !is_collective(&owner)).then_some(()).ok_or(ErrorCode::InvalidPrincipalType)
 }
 
-/// True if a token, which has no groups, would free the client of an ACL that denies.
+/// True if a token, which has no groups, would let the client bypass a Deny ACL.
 fn is_denied_through_groups(ctx: &Context) -> bool {
     let image = ctx.services.metadata.image();
     let mut denials = image.acls.iter().filter(|(_, rule)| rule.permission == Permission::Deny);

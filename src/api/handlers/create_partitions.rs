@@ -1,6 +1,6 @@
 //! CreatePartitions (37): adds partitions to topics.
 //!
-//! v0-1: the same. v2: flexible. v3: quota errors. The count is the new total; assignments are for the new partitions
+//! v0-1: identical. v2: flexible. v3: quota errors. The count is the new total; assignments are for the new partitions
 //! only.
 
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::made;
 use ottla_metadata::Growth;
 
-/// From this version on a topic above the quota is refused (KIP-599).
+/// The first version in which a topic that exceeds the quota is rejected (KIP-599).
 const STRICT_SINCE: i16 = 3;
 
-/// Asks the quorum to add the partitions and answers once they are in the image.
+/// Submits the new partitions to the quorum, and responds once they are in the image.
 pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<CreatePartitionsResponse> {
     let duplicates = duplicates(&request.topics);
     let why = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
@@ -50,7 +50,7 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
     Reply::Now(CreatePartitionsResponse::default().with_results(results).with_throttle_time_ms(wait_ms))
 }
 
-/// The names that occur more than once: none of them grows.
+/// Returns the topic names that occur more than once. None of these topics gets new partitions.
 fn duplicates(topics: &[CreatePartitionsTopic]) -> BTreeSet<&str> {
     let mut seen = BTreeSet::new();
     topics.iter().map(|topic| topic.name.as_str()).filter(|name| !seen.insert(*name)).collect()

@@ -1,7 +1,8 @@
 //! CreateTopics (19): creates topics, with partitions placed by the controller or by the caller.
 //!
-//! v2-3: the same. v4: -1 partitions and -1 replicas mean the broker's defaults (KIP-464); older versions are treated
-//! alike. v5: flexible; the answer shows partitions, replicas and configs (KIP-525). v6: quota errors. v7: topic ids.
+//! v2-3: identical. v4: -1 partitions and -1 replicas mean the broker's defaults (KIP-464); older versions are treated
+//! the same way. v5: flexible; the response includes partitions, replicas and configs (KIP-525). v6: quota errors. v7:
+//! topic IDs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,10 +24,10 @@ use ottla_metadata::{CreatedTopic, MutationQuota, NewTopic};
 /// Kafka's topic for the cluster metadata, which clients cannot create (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// From this version on a topic above the quota is refused (KIP-599).
+/// The first version in which a topic that exceeds the quota is rejected (KIP-599).
 const STRICT_SINCE: i16 = 6;
 
-/// Asks the quorum to create the topics and answers once they are in the image.
+/// Submits the new topics to the quorum, and responds once they are in the image.
 pub async fn handle(ctx: &Context, request: CreateTopicsRequest) -> Reply<CreateTopicsResponse> {
     let duplicates = duplicates(&request.topics);
     let mut refused = Vec::new();
@@ -79,7 +80,8 @@ async fn create(
     }
 }
 
-/// True for the request of a broker that creates topics by itself. It logs them, because it knows who missed them.
+/// True if a broker sent the request to create topics automatically. That broker logs the creation, because it knows
+/// which client requested the missing topics.
 fn is_of_broker(ctx: &Context) -> bool {
     let connection = &ctx.connection;
     let client_id = &ctx.request.client_id;
@@ -98,7 +100,8 @@ fn prohibited(name: &str) -> Option<ApiError> {
     (name == CLUSTER_METADATA).then(|| ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
-/// A setting may be given twice, so every target is checked.
+/// Returns an error if the client may not set the topic's delay target. A setting may be given twice, so every target
+/// is checked.
 fn unauthorized_target(ctx: &Context, topic: &CreatableTopic) -> Option<ApiError> {
     let targets = topic.configs.iter().filter(|config| config.name.as_str() == DELAY_TARGET);
     let mut targets = targets.filter_map(|config| Some(config.value.as_deref()?.trim())).filter(|it| !it.is_empty());

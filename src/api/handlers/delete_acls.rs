@@ -1,7 +1,7 @@
 //! DeleteAcls (31): removes the ACLs that match a filter.
 //!
-//! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
-//! every version refuses each filter with SECURITY_DISABLED.
+//! v1: the oldest version that Kafka 4 supports, with pattern types. v2: flexible. v3: users as resources. Without an
+//! authorizer, every version rejects each filter with SECURITY_DISABLED.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::AdminChange;
 use ottla_security::acl::{Acl, AclFilter};
 
-/// Answers once the ACLs are gone from the image.
+/// Responds once the ACLs have been removed from the image.
 pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {
     let wanted: Vec<Result<AclFilter, ApiError>> = request.filters.iter().map(|filter| asked(ctx, filter)).collect();
     let valid: Vec<AclFilter> = wanted.iter().flatten().cloned().collect();

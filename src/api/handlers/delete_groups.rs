@@ -1,7 +1,7 @@
-//! DeleteGroups (42): groups are deleted with their offsets.
+//! DeleteGroups (42): deletes groups and their offsets.
 //!
-//! v2: flexible. v3: a message beside the error, which only plugins of streams groups set in Kafka. A group that is
-//! named twice is answered once. A group with members gets NON_EMPTY_GROUP, and one that does not exist
+//! v2: flexible. v3: an error message next to the error code, which in Kafka only streams group plugins set. A group
+//! that is named twice gets one result. A group with members gets NON_EMPTY_GROUP, and one that does not exist gets
 //! GROUP_ID_NOT_FOUND.
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use ottla_base::error::ErrorCode;
 use ottla_broker::admin_log::AdminLog;
 use ottla_coordinator::group::{DeleteGroup, GroupId};
 
-/// Deletes each group by itself.
+/// Deletes each group independently.
 pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = distinct(request.groups_names);
     let responses: Vec<_> = groups

@@ -1,8 +1,8 @@
-//! DeleteRecords (21): raises the log start of partitions (KIP-107).
+//! DeleteRecords (21): advances the log start offset of partitions (KIP-107).
 //!
-//! v0-1: the same. v2: flexible. Offset -1 means the high watermark. The answer is the low watermark; -1 with an error.
-//! Topics that are only compacted are refused with POLICY_VIOLATION, internal topics with INVALID_TOPIC_EXCEPTION.
-//! Not in Kafka: a topic that a topic policy protects against deletion also gets POLICY_VIOLATION.
+//! v0-1: identical. v2: flexible. Offset -1 means the high watermark. The response contains the low watermark, or -1 on
+//! error. Compact-only topics are rejected with POLICY_VIOLATION, and internal topics with INVALID_TOPIC_EXCEPTION. Not
+//! in Kafka: a topic that a topic policy protects against deletion also gets POLICY_VIOLATION.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use ottla_metadata::{ClusterImage, active_policies};
 
 const NO_LOW_WATERMARK: Offset = -1;
 
-/// Deletes in every partition at once, each for as long as the request allows.
+/// Deletes records in all partitions concurrently, each within the request's timeout.
 pub async fn handle(ctx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecordsResponse> {
     let image = ctx.services.metadata.image();
     let requested = RecordDeletion { ctx, image: &image, timeout: write_timeout(request.timeout_ms) };
@@ -29,7 +29,7 @@ pub async fn handle(ctx: &Context, request: DeleteRecordsRequest) -> Reply<Delet
     Reply::Now(DeleteRecordsResponse::default().with_topics(topics))
 }
 
-/// What holds for every partition of a request.
+/// The state shared by all partitions of a request.
 struct RecordDeletion<'a> {
     ctx: &'a Context,
     image: &'a ClusterImage,
@@ -57,7 +57,8 @@ impl RecordDeletion<'_> {
 
     async fn delete(&self, topic: &str, requested: &DeleteRecordsPartition) -> Result<Offset, ErrorCode> {
         let partition = self.ctx.services.hosted_by_name(self.image, topic, requested.partition_index);
-        // An unknown topic stays unknown; any other internal topic is refused wherever it lives.
+        // A nonexistent internal topic is reported as unknown. Any other internal topic is rejected, wherever it is
+        // hosted.
         if is_internal(topic) && !matches!(partition, Err(ErrorCode::UnknownTopicOrPartition)) {
             return Err(ErrorCode::InvalidTopicException);
         }
@@ -76,7 +77,7 @@ impl RecordDeletion<'_> {
             let log_start = || partition.offsets_if_any().map(|offsets| offsets.log_start);
             let old_start = log_start();
             let outcome = partition.delete_records(before).await;
-            // The records are gone from the leader even if the wait for the other replicas has failed.
+            // The records were deleted on the leader even if waiting for the other replicas failed.
             if let Some(start) = log_start().filter(|start| Some(*start) > old_start) {
                 log.note(format_args!("records deleted from {name} before offset {start}"));
             }

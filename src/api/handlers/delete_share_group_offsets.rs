@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets (92): a share group without members forgets how far it has come in some topics (KIP-932).
+//! DeleteShareGroupOffsets (92): deletes the offsets for some topics from a share group that has no members (KIP-932).
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ use ottla_base::ids::TopicId;
 use ottla_broker::admin_log::listed;
 use ottla_coordinator::group::GroupId;
 
-/// What Kafka says of a topic that the group has not read.
+/// Kafka's error message for a topic that the group has not consumed.
 const NOTHING_TO_DELETE: &str = "There is no offset information to delete.";
 
-/// Deletes what is known of each topic.
+/// Deletes the group's offsets for each topic.
 pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> Reply<DeleteShareGroupOffsetsResponse> {
     Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let image = services.metadata.image();

@@ -1,4 +1,4 @@
-//! DeleteShareGroupState (86): a group coordinator has the delivery state of share partitions forgotten (KIP-932).
+//! DeleteShareGroupState (86): sent by a group coordinator to delete the delivery state of share partitions (KIP-932).
 
 use kafka_protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
 use kafka_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};

@@ -1,8 +1,8 @@
-//! DeleteTopics (20): deletes topics; their data goes in the background.
+//! DeleteTopics (20): deletes topics. Their data is removed in the background.
 //!
-//! v1-2: the same. v3+: TOPIC_DELETION_DISABLED replaces INVALID_REQUEST where deletion is switched off. v4: flexible.
-//! v5: error messages, quota errors. v6: topics by name or by id (KIP-516).
-//! Not in Kafka: a controller with `ottla.registry.listener` keeps the registry's topic (POLICY_VIOLATION).
+//! v1-2: identical. v3+: TOPIC_DELETION_DISABLED replaces INVALID_REQUEST when deletion is disabled. v4: flexible. v5:
+//! error messages, quota errors. v6: topics by name or by ID (KIP-516). Not in Kafka: a controller with
+//! `ottla.registry.listener` rejects deletion of the schema registry's topic (POLICY_VIOLATION).
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ use ottla_base::ids::TopicId;
 use ottla_broker::admin_log::made;
 use ottla_metadata::ClusterImage;
 
-/// From this version on a topic above the quota is refused (KIP-599).
+/// The first version in which a topic that exceeds the quota is rejected (KIP-599).
 const STRICT_SINCE: i16 = 5;
 
-/// Asks the quorum to delete the topics and answers once they are out of the image.
+/// Submits the deletions to the quorum, and responds once the topics have been removed from the image.
 pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<DeleteTopicsResponse> {
     let services = &ctx.services;
     if !services.config.load().broker().delete_topic_enable {
@@ -74,7 +74,8 @@ struct Targets {
     refused: Vec<DeletableTopicResult>,
 }
 
-/// Finds the topics of a request. Names and ids are counted first, because a duplicate refuses every mention.
+/// Resolves the topics in a request. Names and IDs are counted first, because every occurrence of a duplicate is
+/// rejected.
 fn targets(image: &ClusterImage, request: &DeleteTopicsRequest) -> Targets {
     let mut names: BTreeMap<&str, usize> = BTreeMap::new();
     let mut ids: BTreeMap<TopicId, usize> = BTreeMap::new();

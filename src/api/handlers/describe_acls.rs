@@ -1,7 +1,7 @@
 //! DescribeAcls (29): lists the ACLs that match a filter.
 //!
-//! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
-//! every version answers SECURITY_DISABLED, which tools read as "no ACLs".
+//! v1: the oldest version that Kafka 4 supports, with pattern types. v2: flexible. v3: users as resources. Without an
+//! authorizer, every version returns SECURITY_DISABLED, which tools interpret as "no ACLs".
 
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
@@ -14,7 +14,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::Acls;
 use ottla_security::acl::AclFilter;
 
-/// Answers from the image.
+/// Responds from the metadata image.
 pub async fn handle(ctx: &Context, request: DescribeAclsRequest) -> Reply<DescribeAclsResponse> {
     let filter = match ctx.services.authorizer.get() {
         None => Err(ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker")),
@@ -44,7 +44,7 @@ fn asked(request: &DescribeAclsRequest) -> Result<AclFilter, ApiError> {
     acl_views::filter(&numbers, name, principal, request.host_filter.as_ref())
 }
 
-/// The ACLs that the filter finds, by resource.
+/// Returns the ACLs that match the filter, grouped by resource.
 fn resources(acls: &Acls, filter: &AclFilter) -> Vec<DescribeAclsResource> {
     let mut resources: Vec<DescribeAclsResource> = Vec::new();
     let mut last = None;

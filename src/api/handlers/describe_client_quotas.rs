@@ -1,7 +1,7 @@
-//! DescribeClientQuotas (48): the client quotas that match a filter (KIP-546).
+//! DescribeClientQuotas (48): lists the client quotas that match a filter (KIP-546).
 //!
-//! v0: the first. v1: flexible. A filter names each part of an entity at most once. `strict` leaves out entities that
-//! have other parts too.
+//! v0: initial version. v1: flexible. A filter names each entity component at most once. `strict` excludes entities
+//! that also have other components.
 
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -20,7 +20,7 @@ mod match_type {
     pub const SPECIFIED: i8 = 2;
 }
 
-/// Answers from the image.
+/// Responds from the metadata image.
 pub async fn handle(ctx: &Context, request: DescribeClientQuotasRequest) -> Reply<DescribeClientQuotasResponse> {
     let response = DescribeClientQuotasResponse::default();
     let filter = match filter(&request) {

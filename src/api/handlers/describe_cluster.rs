@@ -1,7 +1,8 @@
-//! DescribeCluster (60): the cluster's id and brokers (KIP-700).
+//! DescribeCluster (60): the cluster's ID and brokers (KIP-700).
 //!
-//! v0: brokers. v1: an endpoint type: 1 asks a listener of brokers for the brokers, 2 asks one of controllers for the
-//! controllers, and nothing else is answered (KIP-919). v2: fenced brokers on request (KIP-1073).
+//! v0: brokers. v1: an endpoint type. Type 1 requests the brokers from a broker listener, type 2 requests the
+//! controllers from a controller listener, and any other combination is rejected (KIP-919). v2: fenced brokers on
+//! request (KIP-1073).
 
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -17,7 +18,7 @@ use ottla_metadata::MemberEndpoint;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Answers from the image.
+/// Responds from the metadata image.
 pub async fn handle(ctx: &Context, request: DescribeClusterRequest) -> Reply<DescribeClusterResponse> {
     let here = if ctx.connection.controller { CONTROLLERS } else { BROKERS };
     if request.endpoint_type != here {
@@ -41,7 +42,7 @@ pub async fn handle(ctx: &Context, request: DescribeClusterRequest) -> Reply<Des
         brokers.push(node);
     }
     let live = endpoints::any_live_broker(&image, &ctx.services.env).map_or(-1, |id| id.0);
-    // Only a controller that the client can reach is named.
+    // The controller is reported only if the client can reach it.
     let controller = if brokers.iter().any(|broker| broker.broker_id.0 == live) { live } else { -1 };
     let requested = request.include_cluster_authorized_operations;
     let response = DescribeClusterResponse::default()
@@ -62,7 +63,7 @@ fn controllers(ctx: &Context, request: &DescribeClusterRequest) -> DescribeClust
     };
     let nodes: Vec<DescribeClusterBroker> = metadata.controllers().into_iter().filter_map(node).collect();
     let active = metadata.active_controller().map_or(-1, |(id, _)| id.0);
-    // Only a controller that the client can reach is named.
+    // The controller is reported only if the client can reach it.
     let active = if nodes.iter().any(|node| node.broker_id.0 == active) { active } else { -1 };
     let requested = request.include_cluster_authorized_operations;
     DescribeClusterResponse::default()

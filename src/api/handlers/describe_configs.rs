@@ -1,8 +1,9 @@
-//! DescribeConfigs (32): settings with their values, and where each value comes from.
+//! DescribeConfigs (32): settings with their values, and the source of each value.
 //!
-//! v1: synonyms on request, sources. v2: the same. v3: types, documentation on request. v4: flexible. A broker only
-//! describes itself and its loggers; a broker without a name stands for what is set for all of them. Groups and
-//! subscriptions to clients' metrics have settings whether or not they exist. One unknown kind refuses the request.
+//! v1: synonyms on request, sources. v2: identical. v3: types, documentation on request. v4: flexible. A broker
+//! describes only itself and its loggers; an empty broker name means the cluster-wide defaults. Groups and client
+//! metrics subscriptions have settings whether or not they exist. A single unknown resource type fails the whole
+//! request.
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
@@ -17,11 +18,11 @@ use ottla_base::ids::{BrokerId, check_topic_name};
 use ottla_config::{BROKER_ROWS, Config, GROUP_ROWS, SUBSCRIPTION_ROWS, TOPIC_ROWS};
 use ottla_metadata::{ClusterImage, ResourceKind};
 
-/// Most settings in one answer. Each takes half a kilobyte with all that may be told of it, groups and subscriptions
-/// need not exist to have some, and this is those of more than ten thousand topics.
+/// The maximum number of settings in one response. A fully described setting takes half a kilobyte, and groups and
+/// subscriptions have settings even if they do not exist. The limit is enough for more than ten thousand topics.
 const SETTINGS_MAX: usize = 500_000;
 
-/// Answers from the image and the settings of this broker.
+/// Responds from the metadata image and this broker's settings.
 pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeConfigsResponse> {
     let detail = Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let unknown = request.resources.iter().find(|requested| !resource::ALL.contains(&requested.resource_type));
@@ -48,7 +49,8 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
     Reply::Now(DescribeConfigsResponse::default().with_results(results.collect()))
 }
 
-/// How many settings a resource will answer with, at most; those that a broker has beyond Kafka's are not counted.
+/// Returns the maximum number of settings in the response for a resource. Broker settings that Kafka does not have are
+/// not counted.
 fn settings_asked(image: &ClusterImage, requested: &DescribeConfigsResource) -> usize {
     let rows = match requested.resource_type {
         resource::TOPIC if image.topics.by_name(&requested.resource_name).is_none() => 0,
@@ -98,7 +100,7 @@ fn describe(
     Ok(settings.iter().map(|setting| described(setting, detail)).collect())
 }
 
-/// No names mean all names, whether the list is null or empty.
+/// True if the request selects the setting `name`. A null or empty list selects all settings.
 fn is_requested(requested: &DescribeConfigsResource, name: &str) -> bool {
     let names = requested.configuration_keys.as_deref().unwrap_or_default();
     names.is_empty() || names.iter().any(|requested| requested.as_str() == name)
@@ -113,7 +115,8 @@ fn loggers(ctx: &Context, requested: &DescribeConfigsResource) -> Result<Vec<Des
     Ok(levels.map(|(name, level)| logger(name, level)).collect())
 }
 
-/// `expected` is Kafka's phrase, with `{node}` where the id stands.
+/// Checks that `name` is this broker's ID. `expected` is the phrase from Kafka's error message, with `{node}` as a
+/// placeholder for the ID.
 fn check_this_broker(name: &str, node: BrokerId, expected: &str) -> Result<(), ApiError> {
     match name.parse::<i32>() {
         Ok(id) if id == node.0 => Ok(()),

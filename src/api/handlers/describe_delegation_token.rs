@@ -1,8 +1,8 @@
 //! DescribeDelegationToken (41): the delegation tokens that the client may see, with their passwords (KIP-48).
 //!
-//! v1: the first that Kafka 4 serves. v2: flexible. v3: the principal that asked for the token (KIP-373). No list of
-//! owners means all, an empty one none; the renewers of a token count among its owners, as in Kafka. Owners see a
-//! token; other principals need an ACL.
+//! v1: the oldest version that Kafka 4 supports. v2: flexible. v3: the requester principal of each token (KIP-373). A
+//! null owner list selects all tokens, and an empty list selects none. A token's renewers are treated as owners, as in
+//! Kafka. Owners can see a token; other principals need an ACL.
 
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -15,10 +15,10 @@ use crate::reply::Reply;
 use crate::translate::text;
 use ottla_metadata::DelegationToken;
 
-/// The first version that names the principal that asked.
+/// The first version that includes the requester principal.
 const NAMES_REQUESTER_SINCE: i16 = 3;
 
-/// Answers from the image.
+/// Responds from the metadata image.
 pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> Reply<DescribeDelegationTokenResponse> {
     let response = DescribeDelegationTokenResponse::default();
     if let Err(code) = ctx.authorize_token_request().and_then(|()| ctx.check_tokens_enabled()) {

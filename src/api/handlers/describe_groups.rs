@@ -1,7 +1,8 @@
 //! DescribeGroups (15): the members of classic groups and their assignments.
 //!
-//! v3: authorised operations on request (KIP-430). v4: group instance ids (KIP-345). v5: flexible. v6: a group that
-//! is not there, or not classic, is an error with a message (KIP-1043); before, it is no error and its state is `Dead`.
+//! v3: authorized operations on request (KIP-430). v4: group instance IDs (KIP-345). v5: flexible. v6: a group that
+//! does not exist or is not a classic group gets an error with a message (KIP-1043); earlier versions report it without
+//! an error, in the `Dead` state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use ottla_coordinator::group::{DescribeGroup, DescribedMember, GroupDescription,
 /// From this version on a missing group is an error.
 const MISSING_IS_ERROR: i16 = 6;
 
-/// What the groups that a request names again may add to its answer. Kafka has no such limit; without one, a short
-/// request makes an answer that no memory holds.
+/// The maximum number of bytes that repeated groups in a request may add to the response. Kafka has no such limit;
+/// without one, a small request can produce a response that does not fit in memory.
 const REPEATED_BYTES_MAX: usize = 64 << 20;
 
 /// Describes every group in the order of the request. A group that is named twice is described twice.
@@ -53,7 +54,7 @@ pub async fn handle(ctx: &Context, request: DescribeGroupsRequest) -> Reply<Desc
 
 type DescribeOutcome = Result<GroupDescription, ApiError>;
 
-/// What the coordinator said of each group, and how often that may be repeated.
+/// The coordinator's result for each group, and the number of response bytes used by repeated groups.
 struct Descriptions {
     outcomes: Vec<(DescribeOutcome, bool)>,
     repeated_bytes: usize,
@@ -64,7 +65,7 @@ impl Descriptions {
         Descriptions { outcomes: outcomes.into_iter().map(|outcome| (outcome, false)).collect(), repeated_bytes: 0 }
     }
 
-    /// `InvalidRequest` once too much was repeated.
+    /// Returns the result at `place`, or `InvalidRequest` once repeated groups exceed the size limit.
     fn take(&mut self, place: usize) -> DescribeOutcome {
         let (outcome, is_told) = &mut self.outcomes[place];
         if std::mem::replace(is_told, true) {
@@ -77,7 +78,7 @@ impl Descriptions {
     }
 }
 
-/// About how many bytes a description takes in an answer.
+/// Estimates the size of a description in the response.
 fn bytes(group: &GroupDescription) -> usize {
     const FIXED: usize = 32;
     let member = |member: &DescribedMember| {

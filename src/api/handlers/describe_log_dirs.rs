@@ -1,9 +1,9 @@
-//! DescribeLogDirs (35): the partitions in the data directories of this broker, and the free space (KIP-113).
+//! DescribeLogDirs (35): the partitions in this broker's data directories, and the free space (KIP-113).
 //!
-//! v1: the first that is served. v2: flexible. v3: an error at the top. v4: total and usable bytes of the file system
-//! (KIP-827). v5: whether a directory is cordoned (KIP-1066). Null topics mean all partitions. Sizes are those of
-//! record batches as producers sent them. A future replica is listed by itself, with its lag behind the current log. A
-//! directory that is offline answers KAFKA_STORAGE_ERROR and nothing else.
+//! v1: the oldest supported version. v2: flexible. v3: a top-level error code. v4: total and usable bytes of the file
+//! system (KIP-827). v5: whether a directory is cordoned (KIP-1066). A null topic list means all partitions. Sizes are
+//! those of the record batches as producers sent them. A future replica is listed separately, with its lag behind the
+//! current log. An offline directory reports only KAFKA_STORAGE_ERROR.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ const KNOWS_CORDONED: i16 = 5;
 /// A log with an unknown lag (`DescribeLogDirsResponse.INVALID_OFFSET_LAG`).
 const UNKNOWN_LAG: i64 = -1;
 
-/// The partitions that are asked about; `None`: all.
+/// The requested partitions. `None` means all partitions.
 type PartitionFilter<'a> = Option<BTreeSet<(&'a str, PartitionIndex)>>;
 
 /// Describes every directory.

@@ -1,6 +1,6 @@
-//! DescribeProducers (61): the producers that a partition knows, with their open transactions (KIP-664).
+//! DescribeProducers (61): the active producers of a partition, with their open transactions (KIP-664).
 //!
-//! v0: the only one. Every replica answers, leader or not.
+//! v0: the only version. Any replica responds, not only the leader.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use ottla_partitions::ActiveProducer;
 
 const NO_TRANSACTION: i64 = -1;
 
-/// Answers from the partitions that are hosted here. A partition may have many producers, so it is described once: when
-/// it is named again that is an invalid request.
+/// Responds from the locally hosted partitions. A partition may have many producers, so it is described only once;
+/// further occurrences in the request get `InvalidRequest`.
 pub async fn handle(ctx: &Context, request: DescribeProducersRequest) -> Reply<DescribeProducersResponse> {
     let image = ctx.services.metadata.image();
     let mut seen = BTreeSet::new();

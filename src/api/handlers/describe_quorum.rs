@@ -1,9 +1,9 @@
-//! DescribeQuorum (55): the leader of the metadata quorum, and the log ends of its voters (KIP-595, KIP-836).
+//! DescribeQuorum (55): the leader of the metadata quorum, and the log end offsets of its voters (KIP-595, KIP-836).
 //!
-//! v0: the first. v1: when voters last fetched and were last level with the leader. v2: directory ids, the voters'
-//! endpoints, error messages (KIP-853). The quorum is that of one topic with one partition; any other gets
-//! UNKNOWN_TOPIC_OR_PARTITION. The directory ids of voters are zero below `kraft.version` 1, from which on voters are
-//! known by them; observers always have theirs. Only the leader answers.
+//! v0: initial version. v1: when each voter last fetched and was last caught up with the leader. v2: directory IDs, the
+//! voters' endpoints, error messages (KIP-853). The quorum is addressed as one topic with one partition; any other
+//! partition gets UNKNOWN_TOPIC_OR_PARTITION. Voters' directory IDs are zero below `kraft.version` 1, the level from
+//! which they identify voters; observers always report theirs. Only the leader serves this request.
 
 use kafka_protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
@@ -19,15 +19,15 @@ use ottla_metadata::{ClusterImage, MemberEndpoint, QuorumReplica};
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const METADATA_PARTITION: i32 = 0;
 const KRAFT_VERSION: &str = "kraft.version";
-/// From this version on the answer says when each voter last fetched.
+/// The first version in which the response includes each voter's last fetch time.
 const TIMES: i16 = 1;
 /// From this version on there are directory ids, endpoints and error messages.
 const DIRECTORIES: i16 = 2;
 
-/// `Errors.UNKNOWN_TOPIC_OR_PARTITION` in words. Where nothing is wrong the message is empty, not absent.
+/// The message of `Errors.UNKNOWN_TOPIC_OR_PARTITION`. Without an error, the message is empty rather than null.
 const NOT_HERE: &str = "This server does not host this topic-partition.";
 
-/// Answers what this node knows as the leader.
+/// Responds with the quorum state if this node is the leader.
 pub async fn handle(ctx: &Context, request: DescribeQuorumRequest) -> Reply<DescribeQuorumResponse> {
     let version = ctx.request.version;
     let image = ctx.services.metadata.image();
@@ -87,8 +87,8 @@ fn replica(version: i16, known: &QuorumReplica, is_identified: bool) -> ReplicaS
     replica.with_replica_directory_id(known.directory.into())
 }
 
-/// Where a voter is reached: as the quorum says, else on the listeners of this controller, if it is this one, else on
-/// those it has as a broker.
+/// Returns a voter's endpoints. It uses those that the quorum knows, then this controller's own listeners if the voter
+/// is this node, and finally the voter's broker listeners.
 fn node(ctx: &Context, image: &ClusterImage, id: BrokerId, endpoints: &[MemberEndpoint]) -> Node {
     let known = endpoints.iter().map(|known| listener(&known.listener, &known.address.host, known.address.port));
     let mut listeners: Vec<Listener> = known.collect();

@@ -1,8 +1,8 @@
-//! DescribeShareGroupOffsets (90): how far share groups have come (KIP-932).
+//! DescribeShareGroupOffsets (90): the start offsets of share groups (KIP-932).
 //!
-//! v1: how many records are left (KIP-1226).
+//! v1: the lag (KIP-1226).
 //!
-//! As in Kafka, an unknown group has no partitions, and partitions that are named need not belong to the group.
+//! As in Kafka, an unknown group has no partitions, and the requested partitions need not belong to the group.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use ottla_broker::share::SharePartitionProgress;
 use ottla_coordinator::group::{GroupId, ListSharedPartitions};
 use ottla_wire::bridge;
 
-/// A topic that the answer shows, with the partitions asked for; its id is zero if it does not exist.
+/// A topic in the response, with the requested partitions. Its ID is zero if it does not exist.
 type ShownTopic = (TopicName, TopicId, Vec<PartitionIndex>);
 
 /// Describes every group in the order of the request.

@@ -1,7 +1,7 @@
-//! DescribeTopicPartitions (75): topics page by page, with the replicas that may still become leader (KIP-966).
+//! DescribeTopicPartitions (75): paginated topic descriptions, including the eligible leader replicas (KIP-966).
 //!
-//! v0 only. Topics are sorted by name; an empty list means all. A page ends after a number of partitions, and the
-//! cursor says where the next one starts; the topic it names need not exist.
+//! v0 only. Topics are sorted by name; an empty list means all topics. A page is limited to a number of partitions, and
+//! the cursor marks where the next page starts. The topic in the cursor need not exist.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::topic_pages::{Page, PageStart};
 use crate::translate::topic_name;
 use ottla_base::error::ErrorCode;
 
-/// Answers one page from the image.
+/// Responds with one page from the metadata image.
 pub async fn handle(ctx: &Context, request: DescribeTopicPartitionsRequest) -> Reply<DescribeTopicPartitionsResponse> {
     let image = ctx.services.metadata.image();
     let all = request.topics.is_empty();

@@ -1,7 +1,7 @@
-//! DescribeUserScramCredentials (50): which SCRAM credentials users have (KIP-554).
+//! DescribeUserScramCredentials (50): lists users' SCRAM credentials (KIP-554).
 //!
-//! v0: the first, flexible. `kafka-configs` sends it whenever it describes the quotas of users. The answer has only
-//! mechanisms and iterations.
+//! v0: initial version, flexible. `kafka-configs` sends it whenever it describes user quotas. The response contains
+//! only mechanisms and iteration counts.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::reply::Reply;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
 
-/// Answers for every user that is named; without names for every user that has credentials.
+/// Describes every requested user or, if none is named, every user that has credentials.
 pub async fn handle(
     ctx: &Context,
     request: DescribeUserScramCredentialsRequest,

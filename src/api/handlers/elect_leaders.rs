@@ -1,7 +1,7 @@
 //! ElectLeaders (43): elects the preferred leaders of partitions, or any leader for those without one (KIP-460).
 //!
-//! v0: preferred leaders only. v1: the kind of election, an error at the top. v2: flexible. Null topics mean every
-//! partition, and then those that need no election are left out of the answer.
+//! v0: preferred leaders only. v1: the election type, and a top-level error code. v2: flexible. A null topic list means
+//! all partitions; in that case, partitions that need no election are omitted from the response.
 
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -15,7 +15,7 @@ use ottla_base::ids::PartitionIndex;
 use ottla_broker::admin_log::listed;
 use ottla_metadata::{Elected, Election};
 
-/// Asks the quorum, and answers once the leaders are in the image.
+/// Submits the elections to the quorum, and responds once the leaders are in the image.
 pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersResponse> {
     let partitions = request.topic_partitions.as_deref().map(partitions);
     let outcome = match election(ctx.request.version, request.election_type) {
@@ -43,7 +43,7 @@ pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectL
             (why.code, partitions.unwrap_or_default().into_iter().map(refused).collect())
         }
     };
-    // Version 0 has no place for an error at the top.
+    // Version 0 has no top-level error code.
     let code = if ctx.request.version == 0 { ErrorCode::None } else { code };
     let response = ElectLeadersResponse::default().with_error_code(code.code());
     Reply::Now(response.with_replica_election_results(results(elected)))
@@ -66,7 +66,7 @@ fn partitions(topics: &[TopicPartitions]) -> Vec<(String, PartitionIndex)> {
     topics.iter().flat_map(of_topic).collect()
 }
 
-/// The outcomes, those of one topic together.
+/// Groups the outcomes by topic.
 fn results(elected: Vec<Elected>) -> Vec<ReplicaElectionResult> {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
     for (topic, index, outcome) in elected {

@@ -1,9 +1,9 @@
 //! EndTxn (26): a producer commits or aborts its transaction.
 //!
-//! v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4: TRANSACTION_ABORTABLE. v5: the epoch rises
-//! with every transaction, and the answer has the producer's next id and epoch (KIP-890).
+//! v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4: TRANSACTION_ABORTABLE. v5: the epoch is
+//! bumped with every transaction, and the response contains the producer's next ID and epoch (KIP-890).
 //!
-//! The answer means that the outcome is certain. The markers in the partitions follow.
+//! A successful response means that the outcome is final. The markers are written to the partitions afterwards.
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 

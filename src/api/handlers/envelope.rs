@@ -1,10 +1,10 @@
-//! Envelope (58): a request that a broker forwards on behalf of a client (KIP-590). Served on controllers' listeners.
+//! Envelope (58): a request that a broker forwards on behalf of a client (KIP-590). Served on controller listeners.
 //!
-//! The inner request is dispatched like any other, for the client that sent it to the broker. An API that controllers
-//! do not decide is refused, and so is an envelope in an envelope. A node that is not the active controller answers
-//! `NOT_CONTROLLER` at once, and the broker looks for the new one.
+//! The inner request is dispatched like any other, as the client that sent it to the broker. APIs that the controller
+//! does not handle are rejected, and so are nested envelopes. A node that is not the active controller immediately
+//! responds with `NOT_CONTROLLER`, and the broker looks for the new controller.
 //!
-//! Envelopes from one broker to another do not come here: `broker_envelope` has their rules.
+//! Envelopes from one broker to another are handled by `broker_envelope`, not here.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
     match dispatch_forwarded(&ctx, client, request.request_data).await {
         Ok(reply) => Reply::Later(Box::pin(async move {
             match reply.await {
-                // The node lost the controller's role meanwhile.
+                // The node stopped being the active controller in the meantime.
                 Some(_) if ctx.take_not_controller() => refused(ErrorCode::NotController),
                 Some(response) => EnvelopeResponse::default().with_response_data(Some(response.without_size())),
                 None => refused(ErrorCode::UnknownServerError),
@@ -46,13 +46,13 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
     }
 }
 
-/// Runs a request that came in an envelope, for the client behind `client`. The error is a sentence for the log.
+/// Runs a request from an envelope on behalf of `client`. The error is a message for the log.
 async fn dispatch_forwarded(
     ctx: &Context,
     client: Arc<Connection>,
     frame: Bytes,
 ) -> Result<BoxFuture<'static, Option<Response>>, String> {
-    // The broker that forwards a request has decided that its version is served.
+    // The forwarding broker has already checked that the request version is supported.
     let Admitted::Call { api, request, body } = admit_old(&frame, true, || true)? else {
         return Err("ApiVersions cannot be forwarded".into());
     };

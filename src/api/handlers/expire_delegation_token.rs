@@ -1,7 +1,7 @@
-//! ExpireDelegationToken (40): ends a delegation token, now or later (KIP-48).
+//! ExpireDelegationToken (40): expires a delegation token, immediately or after a period (KIP-48).
 //!
-//! v1: the first that Kafka 4 serves. v2: flexible. The owner and the renewers may expire a token. A period below zero
-//! removes the token.
+//! v1: the oldest version that Kafka 4 supports. v2: flexible. The owner and the renewers may expire a token. A
+//! negative period removes the token.
 
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
@@ -10,7 +10,7 @@ use crate::reply::Reply;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::TokenChange;
 
-/// Answers once the change is in the image.
+/// Responds once the change is in the image.
 pub async fn handle(ctx: &Context, request: ExpireDelegationTokenRequest) -> Reply<ExpireDelegationTokenResponse> {
     let response = ExpireDelegationTokenResponse::default();
     Reply::Now(match ctx.change_token(&request.hmac, TokenChange::Expire(request.expiry_time_period_ms)).await {

@@ -1,14 +1,17 @@
 //! Fetch (1), versions 4–18.
 //!
-//! * v4 isolation level, v5 log start, v7 sessions, v9 leader epoch, v11 rack, v12 flexible with diverging epochs, v13
-//!   topic ids, v15 replica state, v16 the leader of partitions that are led elsewhere (KIP-951), v17 directory ids,
-//!   v18 the follower's high watermark. Before v6 a failed disk is NOT_LEADER_OR_FOLLOWER, because clients retry that.
-//! * From v11 on a follower may answer a consumer, and the leader may send a consumer to a follower in its rack
+//! * v4 isolation level, v5 log start offset, v7 sessions, v9 leader epoch, v11 rack, v12 flexible with diverging
+//!   epochs, v13 topic IDs, v15 replica state, v16 the current leader of partitions that this broker does not lead
+//!   (KIP-951), v17 directory IDs, v18 the follower's high watermark. Before v6 a disk failure is reported as
+//!   NOT_LEADER_OR_FOLLOWER, because clients retry that error.
+//! * From v11 on a follower may serve a consumer, and the leader may redirect a consumer to a follower in its rack
 //!   (KIP-392).
-//! * Above a client quota the response is empty, as if nothing had been fetched: the client repeats its request later.
-//!   Followers are under no client quota.
-//! * Not in Kafka: a follower gives or only reports its durable ends; a broker reads for a repair ([`private_fields`]).
-//! * Not in Kafka: a consumer gets no stored batch without records. The version decides how (`fetch_gaps`).
+//! * If a client exceeds its quota, the response is empty, as if nothing had been fetched, and the client repeats its
+//!   request later. Client quotas do not apply to followers.
+//! * Not in Kafka: a follower can send its durable end offsets with a fetch or as a standalone report, and a broker can
+//!   fetch for a repair ([`private_fields`]).
+//! * Not in Kafka: a consumer never receives a stored batch that has no records. How it is replaced depends on the
+//!   version (`fetch_gaps`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,7 +39,7 @@ use ottla_wire::reply::Body;
 const DEBUGGING_CONSUMER: i32 = -2;
 /// From this version on a consumer may read from followers (KIP-392).
 const FROM_FOLLOWERS_SINCE: i16 = 11;
-/// From this version on clients know the error of a failed disk.
+/// The first version in which clients understand KAFKA_STORAGE_ERROR.
 const KNOWS_STORAGE_ERRORS_SINCE: i16 = 6;
 /// From this version on there are sessions, and the response has a field for their errors.
 const SESSIONS_SINCE: i16 = 7;
@@ -59,7 +62,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let params = params(ctx, &request, replica, &image);
     let gap_format = gap_format(&request, version, replica);
     if is_follower && private_fields::is_sync_report(&request) {
-        // It takes effect here, while the follower's fetch before it may still wait.
+        // The sync report takes effect immediately, even if the follower's previous fetch is still waiting.
         Fetch::new(&services.env, params, find(ctx, is_follower, &requested.wanted)).note_synced();
         return Reply::Now(empty(version, ErrorCode::None, 0, 0));
     }
@@ -93,7 +96,8 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
         let throttle_ms = if is_follower || is_repair { 0 } else { ctx.throttle_fetch(bytes) };
         if throttle_ms > 0 {
-            // A session that the client knows continues where it was. The client never learns of a new one.
+            // An existing session continues from its previous state. A new session is discarded, and the client never
+            // learns its ID.
             if !plan.is_incremental {
                 services.fetch_sessions.end(plan.session_id);
             }
@@ -145,7 +149,7 @@ fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterIm
 
 /// The partitions of `wanted` that the client may read, and that are hosted here.
 fn find(ctx: &Context, is_broker: bool, wanted: &[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget> {
-    // The image is taken first: the rights must know every topic that it has.
+    // Take the image first, so that the permissions snapshot knows every topic in it.
     let image = ctx.services.metadata.image();
     let mut authorize = ctx.fetch_rights(is_broker);
     let mut find = |key: &FetchKey| {
@@ -172,7 +176,8 @@ fn empty(version: i16, error: ErrorCode, session_id: i32, throttle_time_ms: i32)
     Body::from_parts(response.encode(version))
 }
 
-/// An error as the version knows it, with the leader of a partition that is led elsewhere.
+/// Builds a partition's error response with an error code that the version understands, and with the current leader if
+/// another broker leads the partition.
 fn refused(version: i16, key: FetchKey, error: ErrorCode, redirects: &mut Redirects<'_>) -> FetchedPartition {
     let is_elsewhere = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
     let leader = (is_elsewhere && version >= NAMES_LEADERS_SINCE)

@@ -1,12 +1,12 @@
-//! FindCoordinator (10): which broker coordinates a group or a transactional id.
+//! FindCoordinator (10): finds the broker that coordinates a group or a transactional ID.
 //!
-//! v0: groups only. v1: a key type: 0 group, 1 transaction, 2 share (v6). v3: flexible. v4: many keys, each with its
-//! own error (KIP-699); before, one key and one answer at the top. v6: share groups (KIP-932). The message beside a
-//! success is never null.
+//! v0: groups only. v1: a key type: 0 group, 1 transaction, 2 share (v6). v3: flexible. v4: multiple keys, each with
+//! its own error (KIP-699); earlier versions have one key and a top-level result. v6: share groups (KIP-932). On
+//! success, the error message is never null.
 //!
-//! The internal topic is created if it is not there, even where topics are not created automatically; until it has a
-//! leader the answer is COORDINATOR_NOT_AVAILABLE, which clients retry. Brokers look for the share coordinator, by
-//! `group:topic id:partition`.
+//! The internal topic is created if it does not exist, even if automatic topic creation is disabled. Until it has a
+//! leader, the response is COORDINATOR_NOT_AVAILABLE, which clients retry. Brokers look up the share coordinator with
+//! the key `group:topic id:partition`.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use ottla_broker::endpoints;
 use ottla_coordinator::share::SharePartitionKey;
 use ottla_metadata::{ClusterImage, Endpoint};
 
-/// From this version on a request names many keys.
+/// The first version in which a request can contain multiple keys.
 const MANY_KEYS: i16 = 4;
 
 const GROUP: i8 = 0;
@@ -33,7 +33,7 @@ const SHARE: i8 = 2;
 /// From this version on there are share groups.
 const SHARE_SINCE: i16 = 6;
 
-/// Where a key is coordinated.
+/// The coordinator of a key and its endpoint, or an error.
 type FoundCoordinator<'a> = Result<(BrokerId, &'a Endpoint), ApiError>;
 
 /// Finds the coordinator of every key.
@@ -61,7 +61,7 @@ pub async fn handle(ctx: &Context, request: FindCoordinatorRequest) -> Reply<Fin
     }))
 }
 
-/// The internal topic of the coordinators of a key type.
+/// Returns the internal topic that backs the coordinators for a key type.
 fn topic_of(key_type: i8, version: i16) -> Result<&'static str, ApiError> {
     match key_type {
         GROUP => Ok(CONSUMER_OFFSETS),

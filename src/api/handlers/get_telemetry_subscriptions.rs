@@ -1,7 +1,8 @@
-//! GetTelemetrySubscriptions (71), version 0: the metrics that a client has to push, the interval and the encodings
-//! (KIP-714).
+//! GetTelemetrySubscriptions (71), version 0: the metrics that a client must push, the push interval and the accepted
+//! encodings (KIP-714).
 //!
-//! A client without an instance id is given one. No metrics mean that none are wanted; `*` means all.
+//! A client without an instance ID is assigned one. An empty metrics list means that no metrics are requested; `*`
+//! means all.
 
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
@@ -11,7 +12,7 @@ use crate::translate::text;
 use ottla_base::ids::KafkaUuid;
 use ottla_records::Codec;
 
-/// In the order of our preference, which is Kafka's.
+/// The accepted compression codecs in order of preference, which is the same as Kafka's.
 const ACCEPTED: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub async fn handle(

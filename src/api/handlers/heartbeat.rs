@@ -1,7 +1,7 @@
-//! Heartbeat (12): a member is alive, and asks whether it has to rejoin.
+//! Heartbeat (12): a member reports that it is alive, and learns whether it must rejoin.
 //!
-//! v3: static members (KIP-345). v4: flexible. All versions: while the group is being loaded every heartbeat
-//! succeeds, because the members are not known yet.
+//! v3: static members (KIP-345). v4: flexible. In all versions, every heartbeat succeeds while the group is loading,
+//! because the members are not known yet.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::GroupHeartbeat;
 
-/// Passes the heartbeat on.
+/// Sends the heartbeat to the group's coordinator.
 pub async fn handle(ctx: &Context, request: HeartbeatRequest) -> Reply<HeartbeatResponse> {
     if request.group_id.is_empty() {
         return Reply::Now(response(Err(ErrorCode::InvalidGroupId)));

@@ -1,8 +1,9 @@
-//! IncrementalAlterConfigs (44): sets, deletes, extends, shortens settings (KIP-339); sets levels of loggers (KIP-412).
+//! IncrementalAlterConfigs (44): sets, deletes, appends to and subtracts from settings (KIP-339), and sets logger
+//! levels (KIP-412).
 //!
-//! v0: the first. v1: flexible. Each resource changes as a whole or not at all, and answers for itself. A broker only
-//! takes its own settings; a broker without a name stands for all of them. Loggers are this process's alone: their
-//! levels change at once and are not stored.
+//! v0: initial version. v1: flexible. Each resource is changed atomically and has its own result. A broker accepts
+//! changes only to its own settings; an empty broker name means all brokers. Loggers are local to this process: their
+//! levels change immediately and are not persisted.
 
 use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -14,7 +15,7 @@ use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::error::ApiError;
 
-/// Asks the quorum to alter what is well formed, and answers once the changes are in the image.
+/// Submits the well-formed changes to the quorum, and responds once they are in the image.
 pub async fn handle(ctx: &Context, request: IncrementalAlterConfigsRequest) -> Reply<IncrementalAlterConfigsResponse> {
     let outcomes = alter(ctx, &asked(&request.resources), request.validate_only).await;
     let responses = request.resources.iter().zip(outcomes).map(|(asked, outcome)| response(asked, outcome));

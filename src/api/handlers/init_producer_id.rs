@@ -1,12 +1,12 @@
-//! InitProducerId (22): id and epoch for an idempotent or a transactional producer (KIP-98).
+//! InitProducerId (22): assigns an ID and epoch to an idempotent or transactional producer (KIP-98).
 //!
-//! v0-1: the same. v2: flexible. v3: a producer may name the id and epoch it had (KIP-360). v4: PRODUCER_FENCED
-//! replaces INVALID_PRODUCER_EPOCH. v5: for transactions of version 2. v6: producers that take part in two-phase
-//! commits (KIP-939), whose transactions have no timeout. Like Kafka 4.4, it cannot go on with the transaction of an
-//! earlier producer yet.
+//! v0-1: identical. v2: flexible. v3: a producer may send its previous ID and epoch (KIP-360). v4: PRODUCER_FENCED
+//! replaces INVALID_PRODUCER_EPOCH. v5: for transaction version 2. v6: producers that participate in two-phase commit
+//! (KIP-939), whose transactions have no timeout. As in Kafka 4.4, resuming an earlier producer's transaction is not
+//! supported yet.
 //!
-//! With a transactional id the coordinator decides, and fences every earlier producer. It first ends that producer's
-//! open transaction. The handler waits for that, because some clients report CONCURRENT_TRANSACTIONS to the
+//! With a transactional ID, the coordinator handles the request and fences every earlier producer, first ending that
+//! producer's open transaction. The handler waits for this, because some clients report CONCURRENT_TRANSACTIONS to the
 //! application.
 
 use std::time::Duration;
@@ -91,13 +91,13 @@ async fn initialize(
     }
 }
 
-/// True if a flag of v6 is set.
+/// True if the given v6 flag is set.
 fn is(request: &InitProducerIdRequest, flag: u32) -> bool {
     bridge::carried_bool(&request.unknown_tagged_fields, flag) == Some(true)
 }
 
 fn check(request: &InitProducerIdRequest, two_phase: bool) -> Result<(), ErrorCode> {
-    // Id and epoch only mean something together.
+    // The producer ID and epoch must be either both set or both unset.
     let is_half = (*request.producer_id == -1) != (request.producer_epoch == -1);
     let is_empty = request.transactional_id.as_ref().is_some_and(|id| id.is_empty());
     if is_half || is_empty {

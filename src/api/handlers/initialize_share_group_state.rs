@@ -1,4 +1,5 @@
-//! InitializeShareGroupState (83): a group coordinator sets the delivery state of share partitions anew (KIP-932).
+//! InitializeShareGroupState (83): sent by a group coordinator to initialize or reset the delivery state of share
+//! partitions (KIP-932).
 
 use kafka_protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
 use kafka_protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};

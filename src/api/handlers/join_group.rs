@@ -1,11 +1,11 @@
-//! JoinGroup (11): a member asks to be in the next generation of its group.
+//! JoinGroup (11): a member requests to join the next generation of its group.
 //!
-//! v0: the session timeout serves as rebalance timeout too. v1: a rebalance timeout. v4: a dynamic member without an
-//! id is given one and told to come back (KIP-394). v5: static members (KIP-345). v6: flexible. v7: the protocol
-//! type, and the protocol is null instead of empty where there is none. v8: a reason, kept with the rebalance
-//! (KIP-800). v9: a leader may be told to skip the assignment (KIP-814).
+//! v0: the session timeout is also the rebalance timeout. v1: a rebalance timeout. v4: a dynamic member without an ID
+//! is assigned one and must join again (KIP-394). v5: static members (KIP-345). v6: flexible. v7: the protocol type,
+//! and a missing protocol is null instead of empty. v8: a reason, which is recorded with the rebalance (KIP-800). v9: a
+//! leader may be instructed to skip the assignment (KIP-814).
 //!
-//! The answer may wait until all members have joined.
+//! The response may be delayed until all members have joined.
 
 use std::sync::Arc;
 
@@ -75,7 +75,8 @@ fn join(ctx: &Context, request: &JoinGroupRequest) -> JoinGroup {
         takes_member_id_first: version >= MEMBER_ID_FIRST,
         takes_skip_assignment: version >= SKIP_ASSIGNMENT,
         reason: request.reason.as_deref().map(Arc::from),
-        // Clients in envelopes share the connection between two brokers, and name no software on it.
+        // Clients whose requests arrive in envelopes share one inter-broker connection, and report no client software
+        // on it.
         connection: ctx.connection.client_software.get().map(|_| ctx.connection.id),
     }
 }

@@ -1,7 +1,7 @@
 //! LeaveGroup (13): members leave their group.
 //!
-//! v0-2: one member, and one code for it at the top. v3: several members, by member id or instance id, with a code
-//! each (KIP-345). v4: flexible. v5: a reason, kept with the rebalance (KIP-800).
+//! v0-2: one member, with a top-level error code. v3: several members, by member ID or instance ID, each with its own
+//! error code (KIP-345). v4: flexible. v5: a reason, which is recorded with the rebalance (KIP-800).
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use ottla_coordinator::group::{LeaveGroup, Leaving, Left};
 /// From this version on several members can leave at once.
 const BATCH: i16 = 3;
 
-/// Takes the members out of their group.
+/// Removes the members from their group.
 pub async fn handle(ctx: &Context, request: LeaveGroupRequest) -> Reply<LeaveGroupResponse> {
     let version = ctx.request.version;
     if request.group_id.is_empty() {

@@ -1,8 +1,8 @@
-//! ListConfigResources (74): what may have settings, or has some (KIP-1142).
+//! ListConfigResources (74): lists the resources that have or can have settings (KIP-1142).
 //!
-//! v0: called ListClientMetricsResources, and that is what it lists (KIP-714). v1: any kinds, all of them if none is
-//! named. Topics and brokers, fenced ones too, are listed whether they have settings or not; groups and client metrics
-//! are there because they have some.
+//! v0: named ListClientMetricsResources, and lists only those resources (KIP-714). v1: any resource types, or all types
+//! if none is given. Topics and brokers, including fenced brokers, are listed whether or not they have settings. Groups
+//! and client metrics subscriptions are listed only if they have settings.
 
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -19,7 +19,7 @@ const KINDS_V0: &[i8] = &[resource::CLIENT_METRICS];
 const KINDS: &[i8] =
     &[resource::GROUP, resource::CLIENT_METRICS, resource::BROKER_LOGGER, resource::BROKER, resource::TOPIC];
 
-/// Answers from the image.
+/// Responds from the metadata image.
 pub async fn handle(ctx: &Context, request: ListConfigResourcesRequest) -> Reply<ListConfigResourcesResponse> {
     let supported = if ctx.request.version == 0 { KINDS_V0 } else { KINDS };
     let requested = &request.resource_types;

@@ -1,9 +1,9 @@
-//! ListGroups (16): the groups this broker coordinates.
+//! ListGroups (16): the groups that this broker coordinates.
 //!
 //! v3: flexible. v4: states, and a filter for them (KIP-518). v5: types, and a filter for them (KIP-848).
 //!
-//! If one of the shards is loading the whole answer is an error, so that no client takes a part of the groups for all
-//! of them. A shard that has moved away meanwhile is listed by its new broker.
+//! If any shard is loading, the whole response is an error, so that a client cannot mistake a partial list for a
+//! complete one. A shard that has moved in the meantime is listed by its new broker.
 
 use kafka_protocol::messages::list_groups_response::ListedGroup as WireListedGroup;
 use kafka_protocol::messages::{GroupId as WireGroupId, ListGroupsRequest, ListGroupsResponse};

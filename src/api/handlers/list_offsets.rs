@@ -1,10 +1,12 @@
-//! ListOffsets (2): the offset of a timestamp, of the start and of the end of partitions.
+//! ListOffsets (2): looks up the offset for a timestamp, or the start or end offset of partitions.
 //!
-//! v0 (old): a list of offsets from which to read all records since a time. Kafka lists the starts of segments; here
-//! the list has one offset, that of the first such record or else the end.
-//! v1: one offset per partition. v2: isolation level. v4: leader epochs, both ways. v5+: an end that is not known yet
-//! is OFFSET_NOT_AVAILABLE instead of LEADER_NOT_AVAILABLE. v6: flexible. v7: largest timestamp. v8: earliest local.
-//! v9: latest tiered. v10: a timeout for remote storage. v11: earliest that is not tiered yet.
+//! v0 (old): a list of offsets from which to read all records since a time. Kafka lists segment base offsets; here the
+//! list has one offset, that of the first such record or else the end offset.
+//!
+//! v1: one offset per partition. v2: isolation level. v4: leader epochs in the request and the response. v5+: an end
+//! offset that is not known yet is OFFSET_NOT_AVAILABLE instead of LEADER_NOT_AVAILABLE. v6: flexible. v7: largest
+//! timestamp. v8: earliest local offset. v9: latest tiered offset. v10: a timeout for remote storage. v11: earliest
+//! offset that is not tiered yet.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,11 +27,11 @@ use ottla_partitions::{Isolation, OffsetReader};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const CONSUMER: i32 = -1;
-/// A tool that compares replicas (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`): followers answer it, too.
+/// The replica ID of a tool that compares replicas (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`). Followers serve it too.
 const DEBUGGER: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
-/// Looks every partition up at once.
+/// Looks up all partitions concurrently.
 pub async fn handle(ctx: &Context, request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
     let image = ctx.services.metadata.image();
     let timeout_ms = ctx.services.partitions.replication().tier().and(u64::try_from(request.timeout_ms).ok());
@@ -53,7 +55,7 @@ fn isolation(replica_id: i32, level: i8) -> Isolation {
     }
 }
 
-/// The partitions that are asked about more than once.
+/// Returns the partitions that occur more than once in the request.
 fn duplicates(topics: &[ListOffsetsTopic]) -> BTreeSet<(&str, PartitionIndex)> {
     let mut seen = BTreeSet::new();
     let partitions = topics.iter().flat_map(|topic| {
@@ -62,13 +64,13 @@ fn duplicates(topics: &[ListOffsetsTopic]) -> BTreeSet<(&str, PartitionIndex)> {
     partitions.filter(|partition| !seen.insert(*partition)).collect()
 }
 
-/// What holds for every partition of a request.
+/// The state shared by all partitions of a request.
 struct OffsetLookups<'a> {
     ctx: &'a Context,
     image: &'a ClusterImage,
     isolation: Isolation,
     leader_only: bool,
-    /// For lookups that may need the tier, on a broker that has one.
+    /// The timeout for lookups that may read from tiered storage, if this broker has it configured.
     timeout: Option<Duration>,
     duplicates: BTreeSet<(&'a str, PartitionIndex)>,
 }
@@ -104,7 +106,7 @@ impl OffsetLookups<'_> {
         }
     }
 
-    /// Adds what a follower needs to start at `offset`, behind the records in the tier.
+    /// Adds the producer state that a follower needs to start at `offset`, after the records in tiered storage.
     fn with_producers(
         &self,
         response: ListOffsetsPartitionResponse,

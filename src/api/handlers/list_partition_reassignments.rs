@@ -1,6 +1,7 @@
-//! ListPartitionReassignments (46): the moves of replicas that are under way (KIP-455).
+//! ListPartitionReassignments (46): lists the ongoing partition reassignments (KIP-455).
 //!
-//! v0: the only one. Null topics mean all; what is not under way, or not there, is left out.
+//! v0: the only version. A null topic list means all topics. Partitions that do not exist or are not being reassigned
+//! are omitted.
 
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
@@ -13,7 +14,7 @@ use crate::translate::{broker_ids, topic_name};
 use ottla_base::ids::PartitionIndex;
 use ottla_metadata::{Topic, is_under_way};
 
-/// Answers from the image.
+/// Responds from the metadata image.
 pub async fn handle(
     ctx: &Context,
     request: ListPartitionReassignmentsRequest,

@@ -1,8 +1,8 @@
-//! ListTransactions (66): the transactional ids that this broker coordinates (KIP-664).
+//! ListTransactions (66): the transactional IDs that this broker coordinates (KIP-664).
 //!
-//! v1: only those that run for longer than a duration. v2: only those whose id matches a pattern.
+//! v1: a filter for transactions that have run longer than a duration. v2: a filter for IDs that match a pattern.
 //!
-//! Names of states that do not exist come back in a list. While a part of the ids is loading, the answer is
+//! Unknown state filters are returned in a list. While any of the IDs are still loading, the response is
 //! COORDINATOR_LOAD_IN_PROGRESS.
 
 use kafka_protocol::messages::list_transactions_response::TransactionState as WireState;
@@ -52,7 +52,7 @@ pub async fn handle(ctx: &Context, request: ListTransactionsRequest) -> Reply<Li
                 Err(ErrorCode::CoordinatorLoadInProgress) => {
                     return response.with_error_code(ErrorCode::CoordinatorLoadInProgress.code());
                 }
-                // Another broker has them now, and lists them.
+                // The shard has moved to another broker, which lists its transactions.
                 Err(_) => {}
             }
         }

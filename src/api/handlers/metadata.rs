@@ -1,11 +1,12 @@
-//! Metadata (3): brokers, topics and leaders, and the creation of topics by asking for them.
+//! Metadata (3): brokers, topics and leaders, and automatic topic creation.
 //!
 //! v0: an empty list means all topics; a partition with an unreachable replica has REPLICA_NOT_AVAILABLE. v1+: null
-//! means all, empty means none; controller id, rack, internal flag. v2: cluster id. v4: the caller may forbid automatic
-//! creation. v5: offline replicas. v6+: a leader without an address on this listener is LISTENER_NOT_FOUND instead of
-//! LEADER_NOT_AVAILABLE. v7: leader epochs. v8-10: authorised operations of the cluster, v8+: of topics. v9: flexible.
-//! v10+: topic ids in the answer. v12+: topic ids in the request; v10-11 refuse them. v13: an error for the whole
-//! answer.
+//! means all, empty means none; controller ID, rack, internal flag. v2: cluster ID. v4: the caller may disallow
+//! automatic creation. v5: offline replicas. v6+: a leader without an address on this listener is LISTENER_NOT_FOUND
+//! instead of LEADER_NOT_AVAILABLE. v7: leader epochs. v8-10: authorized operations on the cluster, v8+: on topics. v9:
+//! flexible. v10+: topic IDs in the response. v12+: topic IDs in the request; v10-11 reject them. v13: a top-level
+//! error code.
+//!
 //! Not in Kafka: a topic whose automatic creation violates a topic policy has INVALID_TOPIC_EXCEPTION.
 
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ use ottla_base::ids::TopicId;
 use ottla_broker::endpoints;
 use ottla_metadata::ClusterImage;
 
-/// The topics a request is about, each once, in the order they were named.
+/// The requested topics, without duplicates and in request order.
 #[derive(PartialEq, Eq, Debug)]
 enum RequestedTopics<'a> {
     All,
@@ -33,8 +34,8 @@ enum RequestedTopics<'a> {
     Ids(Vec<TopicId>),
 }
 
-/// Answers from the image. Topics that are missing and may be created are asked for in the background: the caller gets
-/// `UnknownTopicOrPartition` and looks again.
+/// Responds from the metadata image. Missing topics that may be auto-created are created in the background; the client
+/// gets `UnknownTopicOrPartition` and retries.
 pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataResponse> {
     let version = ctx.request.version;
     let fault = ctx.fault_among(if version >= 13 { &[ErrorCode::RebootstrapRequired] } else { &[] });
@@ -85,7 +86,8 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
             topics
         }
     };
-    // Topics that do not exist have operations, too: a client may ask whether it could create them.
+    // Authorized operations are also reported for topics that do not exist, so that a client can check whether it could
+    // create them.
     for topic in topics.iter_mut().filter(|_| request.include_topic_authorized_operations) {
         let name = topic.name.as_ref().map_or("", |name| name.as_str());
         topic.topic_authorized_operations = permissions.allowed_operations(ResourceType::Topic, name);
@@ -115,7 +117,7 @@ fn asked(version: i16, request: &MetadataRequest) -> Result<RequestedTopics<'_>,
     let mut seen = BTreeSet::new();
     let ids = topics.iter().map(|topic| TopicId::from(topic.topic_id));
     let ids: Vec<TopicId> = ids.filter(|id| !id.is_zero() && seen.insert(*id)).collect();
-    // One id is enough to make it a request by ids: the names in it are ignored.
+    // If the request contains any topic ID, topics are looked up by ID and the names are ignored.
     if !ids.is_empty() {
         return Ok(RequestedTopics::Ids(ids));
     }
@@ -145,7 +147,7 @@ fn creates_topics(ctx: &Context) -> bool {
     ctx.services.config.load().broker().auto_create_topics_enable
 }
 
-/// A topic that is not shown, by the name or the id it was asked for with.
+/// Builds the error entry for a topic, with the name or ID by which it was requested.
 fn refusal(name: Option<&str>, id: TopicId, code: ErrorCode) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_error_code(code.code())

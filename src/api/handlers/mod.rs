@@ -1,7 +1,8 @@
-//! One file per API. A handler translates: request → call of an engine or a coordinator → response; they decide.
+//! One file per API. A handler only translates: request → call to an engine or a coordinator → response. The engines
+//! and coordinators make the decisions.
 //!
-//! Invariants: handlers never import each other; every one has a row in `api::table`. Versions and quirks stand at the
-//! top of each file. What must happen in the order of the connection is done when `handle` returns.
+//! Invariants: handlers never import each other, and each has a row in `api::table`. Versions and quirks are documented
+//! at the top of each file. All work that must follow the connection's request order is complete when `handle` returns.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

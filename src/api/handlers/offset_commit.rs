@@ -1,13 +1,14 @@
-//! OffsetCommit (8): a group stores the offsets up to which it has read.
+//! OffsetCommit (8): commits a group's consumed offsets.
 //!
-//! v0 (old): offsets in ZooKeeper; UNSUPPORTED_VERSION, as from Kafka 3.9 with KRaft. v1 (old): a time of the commit
-//! for each partition, which is not used: an offset expires by the time of its arrival.
-//! v2-4: how long to keep the offsets. v5: no such time any more. v6: leader epochs. v7: static members (KIP-345). v8:
-//! flexible. v9: members of the new consumer protocol, and GROUP_ID_NOT_FOUND instead of ILLEGAL_GENERATION for a group
-//! that is not there (KIP-848). v10: topics by id (KIP-848); an unknown id is UNKNOWN_TOPIC_ID.
+//! v0 (old): offsets in ZooKeeper; returns UNSUPPORTED_VERSION, like Kafka 3.9 with KRaft. v1 (old): a commit timestamp
+//! for each partition, which is ignored: an offset expires based on its arrival time.
 //!
-//! An empty group id is allowed, for clients that only store offsets. A partition that does not exist gets
-//! UNKNOWN_TOPIC_OR_PARTITION and does not keep the others from being committed.
+//! v2-4: an offset retention time. v5: the retention time is removed. v6: leader epochs. v7: static members (KIP-345).
+//! v8: flexible. v9: members of the new consumer protocol, and GROUP_ID_NOT_FOUND instead of ILLEGAL_GENERATION for a
+//! group that does not exist (KIP-848). v10: topics by ID (KIP-848); an unknown ID is UNKNOWN_TOPIC_ID.
+//!
+//! An empty group ID is allowed, for clients that only store offsets. A partition that does not exist gets
+//! UNKNOWN_TOPIC_OR_PARTITION and does not prevent the others from being committed.
 
 use std::sync::Arc;
 
@@ -30,14 +31,14 @@ use ottla_wire::bridge;
 const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by id.
 const TOPIC_IDS: i16 = 10;
-/// The retention time of a request that names none.
+/// The retention time value that means the request does not specify one.
 const NO_RETENTION_TIME: i64 = -1;
 
 offset_messages! {
     OffsetCommitRequestTopic => OffsetCommitResponse, OffsetCommitResponseTopic, OffsetCommitResponsePartition
 }
 
-/// Commits what exists.
+/// Commits the offsets of the partitions that exist.
 pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<OffsetCommitResponse> {
     if ctx.request.version == 0 {
         return Reply::Now(response(request.topics, std::iter::repeat(ErrorCode::UnsupportedVersion)));
@@ -63,9 +64,10 @@ pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<Offset
     Reply::Later(Box::pin(async move { response(request.topics, refused.codes(reply.await)) }))
 }
 
-/// True for a commit that is administrative. A tool's commit looks like that of a consumer which assigns partitions to
-/// itself, and that one commits all the time. So of the commits without a member, the first of a connection counts,
-/// the first after it has described groups, and all of Java's admin client.
+/// True if a commit is an administrative offset reset. A tool's commit looks the same as that of a consumer with
+/// manually assigned partitions, which commits constantly. A commit without a member is therefore treated as a reset
+/// only if it is the first on its connection, the first after the connection has described groups, or comes from Java's
+/// admin client.
 fn is_reset(ctx: &Context, commit: &CommitOffsets) -> bool {
     let is_first = || ctx.connection.sets_offsets_of.lock().as_ref() != Some(&commit.group);
     commit.generation < 0

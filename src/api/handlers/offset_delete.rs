@@ -1,8 +1,9 @@
-//! OffsetDelete (47): the committed offsets of some partitions are deleted (KIP-496).
+//! OffsetDelete (47): deletes a group's committed offsets for some partitions (KIP-496).
 //!
-//! v0: the only one, never flexible. Topics that a member reads are refused with GROUP_SUBSCRIBED_TO_TOPIC, a group
-//! with members that are no consumers with NON_EMPTY_GROUP, an unknown group with GROUP_ID_NOT_FOUND, an empty id with
-//! INVALID_GROUP_ID. A partition that does not exist gets UNKNOWN_TOPIC_OR_PARTITION and does not affect the others.
+//! v0: the only version, not flexible. Topics that a member subscribes to are rejected with GROUP_SUBSCRIBED_TO_TOPIC,
+//! a group with non-consumer members with NON_EMPTY_GROUP, an unknown group with GROUP_ID_NOT_FOUND, and an empty group
+//! ID with INVALID_GROUP_ID. A partition that does not exist gets UNKNOWN_TOPIC_OR_PARTITION and does not affect the
+//! others.
 
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -17,9 +18,9 @@ use ottla_broker::admin_log::listed;
 use ottla_coordinator::group::{DeleteOffsets, GroupId, TopicOutcome};
 use ottla_metadata::ClusterImage;
 
-/// Deletes what exists.
+/// Deletes the offsets of the partitions that exist.
 pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<OffsetDeleteResponse> {
-    // Kafka takes an empty group id only where old clients need it: to commit, fetch and describe.
+    // Kafka accepts an empty group ID only where old clients need it: to commit, fetch and describe.
     if request.group_id.is_empty() {
         return Reply::Now(OffsetDeleteResponse::default().with_error_code(ErrorCode::InvalidGroupId.code()));
     }
@@ -47,7 +48,7 @@ pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<Offset
     }))
 }
 
-/// What there is of a topic of the request.
+/// Returns the requested partitions of a topic that exist, or `None` if there are none.
 fn existing(image: &ClusterImage, requested: &OffsetDeleteRequestTopic) -> Option<(TopicName, Vec<PartitionIndex>)> {
     let topic = image.topics.by_name(requested.name.as_str())?;
     let indexes = requested.partitions.iter().map(|partition| partition.partition_index);
@@ -55,7 +56,7 @@ fn existing(image: &ClusterImage, requested: &OffsetDeleteRequestTopic) -> Optio
     (!indexes.is_empty()).then(|| (topic.name.clone(), indexes))
 }
 
-/// Puts the outcomes, which are those of the partitions that exist, back into the places of the request.
+/// Builds the response in request order. `outcomes` covers only the partitions that exist.
 fn response(
     image: &ClusterImage,
     topics: &[OffsetDeleteRequestTopic],

@@ -1,13 +1,14 @@
-//! OffsetFetch (9): the offsets that groups committed.
+//! OffsetFetch (9): returns the committed offsets of groups.
 //!
-//! v0 (old): offsets in ZooKeeper; UNSUPPORTED_VERSION, as from Kafka 3.9 with KRaft.
-//! v1: an error is repeated for every partition. v2: an error at the top; null topics mean all. v5: leader epochs. v6:
-//! flexible. v7: `RequireStable`: an offset that an open transaction may change is refused with UNSTABLE_OFFSET_COMMIT
-//! (KIP-447). v8: many groups, each with its own error (KIP-709). v9: member id and epoch, which only a consumer group
-//! looks at (KIP-848). v10: topics by id (KIP-848); an unknown id is UNKNOWN_TOPIC_ID, and of all topics those that are
-//! gone are left out.
+//! v0 (old): offsets in ZooKeeper; returns UNSUPPORTED_VERSION, like Kafka 3.9 with KRaft.
 //!
-//! An unknown group or partition is no error: its offset is -1. An empty group id is allowed.
+//! v1: an error is repeated for every partition. v2: a top-level error code; a null topic list means all topics. v5:
+//! leader epochs. v6: flexible. v7: `RequireStable`: an offset that an open transaction may change gets
+//! UNSTABLE_OFFSET_COMMIT (KIP-447). v8: multiple groups, each with its own error (KIP-709). v9: member ID and epoch,
+//! which only a consumer group checks (KIP-848). v10: topics by ID (KIP-848); an unknown ID is UNKNOWN_TOPIC_ID, and a
+//! request for all topics omits deleted ones.
+//!
+//! An unknown group or partition is not an error: its offset is -1. An empty group ID is allowed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,9 +30,9 @@ use ottla_coordinator::group::{FetchOffsets, FetchedOffset, FetchedTopic, Member
 use ottla_metadata::ClusterImage;
 use ottla_wire::bridge;
 
-/// From this version on an error stands at the top.
+/// The first version with a top-level error code.
 const TOP_ERROR: i16 = 2;
-/// From this version on a request names many groups.
+/// The first version in which a request can contain multiple groups.
 const MANY_GROUPS: i16 = 8;
 /// From this version on topics are named by id.
 const TOPIC_IDS: i16 = 10;
@@ -42,17 +43,17 @@ type WantedTopics = Option<Vec<(TopicName, Vec<PartitionIndex>)>>;
 /// One group of a request.
 struct WantedGroup {
     group: WireGroupId,
-    /// The member that asks, with its epoch.
+    /// The requesting member and its epoch.
     member: Option<(MemberId, i32)>,
     topics: WantedTopics,
-    /// The partitions of topics by ids that no topic has.
+    /// The requested partitions whose topic ID is unknown.
     unknown: Vec<(TopicId, Vec<PartitionIndex>)>,
 }
 
 type FetchedOffsets = Result<Vec<FetchedTopic>, ErrorCode>;
 
-/// Fetches the offsets of every group of the request. All offsets of a group may be many, so they are fetched once: if
-/// the request names the group again, it gets `InvalidRequest` there.
+/// Fetches the offsets of every group in the request. A group may have many offsets, so its full set is fetched only
+/// once; a repeated request for it gets `InvalidRequest`.
 pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchResponse> {
     let version = ctx.request.version;
     let image = ctx.services.metadata.image();
@@ -134,7 +135,7 @@ fn refused((topic, indexes): (TopicName, Vec<PartitionIndex>), code: ErrorCode) 
     FetchedTopic { topic, partitions: indexes.into_iter().map(|index| FetchedOffset::none(index, code)).collect() }
 }
 
-/// A topic as versions below 8 show it.
+/// Converts a topic to the response format of versions below 8.
 fn topic_response(topic: &FetchedTopic) -> OffsetFetchResponseTopic {
     let partition = |at: &FetchedOffset| {
         OffsetFetchResponsePartition::default()
@@ -148,7 +149,8 @@ fn topic_response(topic: &FetchedTopic) -> OffsetFetchResponseTopic {
     OffsetFetchResponseTopic::default().with_name(topic_name(&topic.topic)).with_partitions(partitions)
 }
 
-/// A group as versions from 8 on show it; with topics by their ids in an image, if the version has them so.
+/// Converts a group to the response format of versions 8 and later. If the version uses topic IDs, `by_id` is the image
+/// in which they are looked up.
 fn group_response(
     wanted: WantedGroup,
     fetched: FetchedOffsets,

@@ -1,8 +1,8 @@
-//! OffsetForLeaderEpoch (23): the end offset of a leader epoch, so that a consumer notices a truncated log
+//! OffsetForLeaderEpoch (23): returns the end offset of a leader epoch, so that a consumer can detect log truncation
 //! (KIP-320).
 //!
-//! v2: the leader epoch the reader knows is checked. v3: replica id; any reader is answered alike. v4: flexible. An
-//! epoch that is not known is no error: epoch -1, offset -1.
+//! v2: the client's current leader epoch is checked. v3: replica ID, which does not affect the response. v4: flexible.
+//! An unknown epoch is not an error: it returns epoch -1 and offset -1.
 
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -11,7 +11,7 @@ use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoch
 use crate::context::Context;
 use crate::reply::Reply;
 
-/// Answers from the epoch history of each partition this broker leads.
+/// Responds from the epoch history of each partition that this broker leads.
 pub async fn handle(ctx: &Context, request: OffsetForLeaderEpochRequest) -> Reply<OffsetForLeaderEpochResponse> {
     let image = ctx.services.metadata.image();
     let end = |topic: &str, requested: &OffsetForLeaderPartition| {

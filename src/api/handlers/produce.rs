@@ -1,24 +1,23 @@
 //! Produce (0), versions 3–13.
 //!
-//! * v3–8 classic encoding, from v9 flexible; v7 zstd, which is refused before (UNSUPPORTED_COMPRESSION_TYPE, KIP-110);
-//!   v8 adds record errors and a message; v10 the leader of partitions that are led elsewhere (tagged, KIP-951); v13
-//!   names topics by id only.
-//! * acks=0 has no answer at all; an error closes the connection, so that the client refreshes its metadata.
-//! * The timeout holds for the request as a whole.
-//! * The quota for bytes mutes the connection as soon as they are taken, whatever acks says; the answer waits for its
-//!   commit all the same.
-//! * Magic 0 and 1 batches are refused (INVALID_RECORD), as Kafka 4 does. Transactional batches need a transactional id
-//!   (TRANSACTIONAL_ID_AUTHORIZATION_FAILED) and one producer (INVALID_PRODUCER_ID_MAPPING). Idempotent producers may
-//!   share a request: a client whose producer id was reset sends old batches again beside new ones.
-//! * The first batch of a transaction in a partition waits until the transaction's coordinator has confirmed the
-//!   partition (KIP-890). From v12 on the coordinator adds the partition; before, the client does. In v11
+//! * v3–8 use the classic encoding, and v9+ the flexible one. v7 adds zstd, which earlier versions reject
+//!   (UNSUPPORTED_COMPRESSION_TYPE, KIP-110). v8 adds record errors and an error message. v10 adds the current leader
+//!   of partitions that this broker does not lead (tagged, KIP-951). v13 identifies topics by ID only.
+//! * acks=0 gets no response. An error closes the connection, so that the client refreshes its metadata.
+//! * The timeout applies to the request as a whole.
+//! * The byte rate quota mutes the connection as soon as the bytes are accepted, regardless of acks. The response still
+//!   waits for the commit.
+//! * Magic 0 and 1 batches are rejected (INVALID_RECORD), as in Kafka 4. Transactional batches need a transactional ID
+//!   (TRANSACTIONAL_ID_AUTHORIZATION_FAILED) and a single producer (INVALID_PRODUCER_ID_MAPPING). Idempotent producers
+//!   may share a request, because a client whose producer ID was reset resends old batches alongside new ones.
+//! * The first batch of a transaction in a partition waits until the transaction coordinator has verified the partition
+//!   (KIP-890). From v12 on the coordinator adds the partition; in earlier versions the client does. In v11
 //!   TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE.
-//! * A message is sent only where records are at fault; for the rest clients have a text of their own.
-//! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
-//!   A topic may demand that keys or values name a registered schema (INVALID_RECORD).
-//!   A delay topic demands a valid due time (INVALID_RECORD).
-//!   A batch that follows a temporarily rejected one gets the same error, and the first batch of a new partition must
-//!   have sequence 0 (see `sequence_gaps`).
+//! * An error message is sent only if the records are at fault. For other errors, clients have their own messages.
+//! * Not in Kafka: the client ID of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic. A
+//!   topic may require that keys or values refer to a registered schema (INVALID_RECORD). A delay topic requires a
+//!   valid due time (INVALID_RECORD). A batch that follows a temporarily rejected one gets the same error, and the
+//!   first batch of a new partition must have sequence 0 (see `sequence_gaps`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -116,7 +115,7 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
     }))
 }
 
-/// Refuses the request as a whole, or returns its acks.
+/// Validates the request as a whole, and returns its acks setting.
 fn check_request(request: &ProduceRequest) -> Result<Acks, ErrorCode> {
     let acks = Acks::parse(request.acks).ok_or(ErrorCode::InvalidRequiredAcks)?;
     let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
@@ -160,7 +159,7 @@ async fn append(
         if !ctx.rights().may(Operation::Alter.on(ResourceType::Topic), &topic.name) {
             return Err(ErrorCode::TopicAuthorizationFailed.into());
         }
-        // On the heap: else the future of every produce would have its size.
+        // Boxed, because this future would otherwise enlarge the future of every produce request.
         return Box::pin(partition.append_restored(records, acks)).await;
     }
     let codec = || BatchHeader::parse(&records).ok().and_then(|header| header.codec().ok());

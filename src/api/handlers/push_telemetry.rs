@@ -1,6 +1,6 @@
-//! PushTelemetry (72), version 0: metrics of a client (KIP-714). They appear on the page for Prometheus.
+//! PushTelemetry (72), version 0: receives a client's metrics (KIP-714). They are exposed on the Prometheus endpoint.
 //!
-//! Judged in the order of the connection; decoded off the async workers when large.
+//! Pushes are validated in the connection's request order. Large ones are decoded off the async workers.
 
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
@@ -10,7 +10,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_broker::telemetry::Push;
 
-/// Pushes up to this size are decoded at once.
+/// Pushes up to this size are decoded inline.
 const SMALL_BYTES: usize = 16 * 1024;
 
 /// The largest id that is reserved (`Uuid.RESERVED`).

@@ -1,4 +1,4 @@
-//! ReadShareGroupState (84): the new leader of partitions reads what share groups have been delivered (KIP-932).
+//! ReadShareGroupState (84): sent by a new partition leader to read the delivery state of share partitions (KIP-932).
 
 use kafka_protocol::messages::read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch};
 use kafka_protocol::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};

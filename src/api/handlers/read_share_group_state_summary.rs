@@ -1,6 +1,8 @@
-//! ReadShareGroupStateSummary (87): a group coordinator asks how far the delivery to share groups has come (KIP-932).
+//! ReadShareGroupStateSummary (87): sent by a group coordinator to read the delivery progress of share partitions
+//! (KIP-932).
 //!
-//! v1: how many records behind the start are done with (KIP-1226). The leader epoch in the request is not checked.
+//! v1: the number of records after the start offset whose delivery is complete (KIP-1226). The leader epoch in the
+//! request is not checked.
 
 use kafka_protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
 use kafka_protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};

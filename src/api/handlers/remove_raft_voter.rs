@@ -14,7 +14,7 @@ use ottla_metadata::Metadata;
 /// How long the change may take to be committed (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Removes the voter, on the leader of the quorum.
+/// Removes the voter. Runs on the quorum leader.
 pub async fn handle(ctx: &Context, request: RemoveRaftVoterRequest) -> Reply<RemoveRaftVoterResponse> {
     Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let response = RemoveRaftVoterResponse::default();

@@ -1,6 +1,6 @@
 //! RenewDelegationToken (39): extends the lifetime of a delegation token (KIP-48).
 //!
-//! v1: the first that Kafka 4 serves. v2: flexible. The owner and the renewers may renew a token.
+//! v1: the oldest version that Kafka 4 supports. v2: flexible. The owner and the renewers may renew a token.
 
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
@@ -9,7 +9,7 @@ use crate::reply::Reply;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::TokenChange;
 
-/// Answers once the change is in the image.
+/// Responds once the change is in the image.
 pub async fn handle(ctx: &Context, request: RenewDelegationTokenRequest) -> Reply<RenewDelegationTokenResponse> {
     let response = RenewDelegationTokenResponse::default();
     Reply::Now(match ctx.change_token(&request.hmac, TokenChange::Renew(request.renew_period_ms)).await {

@@ -1,7 +1,7 @@
-//! SaslAuthenticate (36): carries the tokens of a login (KIP-152).
+//! SaslAuthenticate (36): carries the tokens of a SASL exchange (KIP-152).
 //!
-//! v1: the answer says when the session expires (KIP-368). v2: flexible. `api::authentication` answers it during a
-//! login; this answers it everywhere else.
+//! v1: the response includes the session lifetime (KIP-368). v2: flexible. `api::authentication` handles this request
+//! during authentication; this handler covers all other cases.
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
@@ -10,7 +10,7 @@ use crate::reply::Reply;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
 
-/// Refuses: no login has begun.
+/// Rejects the request, because no authentication is in progress.
 pub async fn handle(_: &Context, _: SaslAuthenticateRequest) -> Reply<SaslAuthenticateResponse> {
     let why = "SaslAuthenticate request received after successful authentication";
     let response = SaslAuthenticateResponse::default().with_error_code(ErrorCode::IllegalSaslState.code());

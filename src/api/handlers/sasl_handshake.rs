@@ -1,7 +1,7 @@
-//! SaslHandshake (17): chooses a mechanism (KIP-43).
+//! SaslHandshake (17): selects a SASL mechanism (KIP-43).
 //!
-//! v0: the tokens follow without headers. v1: they follow in SaslAuthenticate requests (KIP-152). `api::authentication`
-//! answers it where a login is due; this answers it everywhere else.
+//! v0: the tokens follow without request headers. v1: they follow in SaslAuthenticate requests (KIP-152).
+//! `api::authentication` handles this request when authentication is expected; this handler covers all other cases.
 
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 
-/// Refuses: there is nothing to log in to, or the client has logged in.
+/// Rejects the request, because the listener does not use SASL or the client has already authenticated.
 pub async fn handle(_: &Context, _: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
     Reply::Now(SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code()))
 }

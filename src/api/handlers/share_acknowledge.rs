@@ -1,7 +1,7 @@
 //! ShareAcknowledge (79): a member of a share group acknowledges its records (KIP-932).
 //!
-//! v2: locks may be renewed, and the answer says for how long. The session is that of ShareFetch, which begins it;
-//! epoch -1 ends it and frees the member's records.
+//! v2: locks may be renewed, and the response includes the lock timeout. The request uses the session that ShareFetch
+//! opened. Epoch -1 closes the session and releases the member's records.
 
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,

@@ -1,11 +1,11 @@
 //! ShareFetch (78): a member of a share group acquires records, and acknowledges earlier ones (KIP-932).
 //!
-//! * v2: records may be counted strictly (KIP-1206), and locks renewed; a request that renews fetches nothing.
-//! * A session begins with epoch 0 and ends with -1, which frees the member's records.
-//! * Partitions without records or an error are left out, but for those with acknowledgements. The first answer of a
-//!   session names all that were read.
+//! * v2: the record limit may be strict (KIP-1206), and locks may be renewed. A renewal request fetches nothing.
+//! * A session opens with epoch 0 and closes with epoch -1, which releases the member's records.
+//! * Partitions that have neither records nor an error are omitted, unless they have acknowledgements. The first
+//!   response of a session lists all partitions that were read.
 //! * Not in Kafka: a group's `ottla.share.max.poll.records` is a strict limit in every version and acquire mode.
-//! * Above a quota nothing is acquired: a member that has to wait could not acknowledge in time.
+//! * No records are acquired while a quota is exceeded, because a throttled member could not acknowledge them in time.
 
 use kafka_protocol::messages::ShareFetchRequest;
 
@@ -83,7 +83,8 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     }))
 }
 
-/// A member that is refused a session would try again at once, so its response waits for a free one.
+/// Returns an error response. If the session limit was reached, the response waits for a free session, because the
+/// member would otherwise retry immediately.
 fn reject(ctx: &Context, refused: ApiError, max_wait_ms: i32) -> Reply<Body> {
     ctx.count_error(refused.code);
     let ctx = ctx.clone();
@@ -96,7 +97,7 @@ fn reject(ctx: &Context, refused: ApiError, max_wait_ms: i32) -> Reply<Body> {
     }))
 }
 
-/// Begins the session or goes on with it; the partitions to fetch.
+/// Opens or continues the session, and returns the partitions to fetch.
 fn begin(
     ctx: &Context,
     member: &ShareMemberId,

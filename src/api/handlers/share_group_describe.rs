@@ -1,6 +1,7 @@
-//! ShareGroupDescribe (77): the members of share groups, and the partitions that they read (KIP-932).
+//! ShareGroupDescribe (77): the members of share groups and their assigned partitions (KIP-932).
 //!
-//! A group with a topic that the client may not describe is refused without its members.
+//! A group with a topic that the client may not describe is returned with an authorization error and without its
+//! members.
 
 use kafka_protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{GroupId as WireGroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
@@ -57,7 +58,7 @@ fn described(image: &ClusterImage, outcome: Result<ShareGroupDescription, ApiErr
         .with_members(members.collect())
 }
 
-/// Partitions by the names of their topics; those of topics that are gone are left out.
+/// Converts an assignment, adding the topic names. Deleted topics are omitted.
 fn assignment(image: &ClusterImage, partitions: PartitionsByTopic) -> Assignment {
     let topic = |(id, partitions)| {
         let topic = image.topics.by_id(id)?;

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat (76): a share consumer joins its group, stays in it or leaves it (KIP-932).
 //!
-//! A partition is assigned once the share coordinator keeps its delivery state. The coordinator of the group notes
-//! which ones are missing; the broker asks for them once the answer is on its way.
+//! A partition is assigned once the share coordinator holds its delivery state. The group coordinator records which
+//! partitions lack that state, and the broker requests their initialization in the background as it sends the response.
 
 use std::sync::Arc;
 

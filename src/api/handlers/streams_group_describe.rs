@@ -1,6 +1,6 @@
 //! StreamsGroupDescribe (89): the members of streams groups, their tasks and the topology (KIP-1071).
 //!
-//! v1: the assignor, and a description of the topology that only a plugin of the JVM could keep.
+//! v1: the assignor, and a topology description, which only a JVM plugin could store.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use ottla_coordinator::group::{
 };
 use ottla_coordinator::message::NullableStruct;
 
-/// No plugin keeps descriptions of topologies.
+/// The status that means no topology description is stored, because there is no plugin to store one.
 const NOT_STORED: i8 = 1;
 
 /// The only assignor of streams groups.

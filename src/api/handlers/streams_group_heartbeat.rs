@@ -1,9 +1,9 @@
 //! StreamsGroupHeartbeat (88): a member of a Kafka Streams application joins its group, stays in it or leaves it
 //! (KIP-1071).
 //!
-//! v1: whether the group's topology has to be described, which needs a plugin of the JVM: never.
+//! v1: whether the member must send a topology description. This is never the case, because it requires a JVM plugin.
 //!
-//! Internal topics that are missing are created before the answer, so that the answer says if that fails.
+//! Missing internal topics are created before responding, so that the response can report a failure.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use ottla_coordinator::group::{
     EndpointPartitions, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsStatus, TaskId, Tasks, task_lists, tasks_of,
 };
 
-/// The timeout of a request that does not name one.
+/// The timeout value that means the request does not specify one.
 const NO_TIMEOUT: i32 = -1;
 
 /// Sends the heartbeat to the group's coordinator.

@@ -1,5 +1,6 @@
-//! StreamsGroupTopologyDescriptionUpdate (93): a description of the application's topology, for a plugin of the broker
-//! that keeps it (KIP-1331). Such plugins are classes of the JVM, so the answer is that of a Kafka without one.
+//! StreamsGroupTopologyDescriptionUpdate (93): sends a description of the application's topology to a broker plugin
+//! that stores it (KIP-1331). Such plugins are JVM classes, so Ottla responds like a Kafka broker that has none
+//! configured.
 
 use crate::context::Context;
 use crate::reply::Reply;
@@ -8,7 +9,7 @@ use crate::streams_messages::{
 };
 use ottla_base::error::ErrorCode;
 
-/// Refuses the description; members go on without it.
+/// Rejects the description. Members continue without it.
 pub async fn handle(
     ctx: &Context,
     _request: StreamsGroupTopologyDescriptionUpdateRequest,

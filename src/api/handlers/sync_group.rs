@@ -1,9 +1,9 @@
 //! SyncGroup (14): the leader sends the assignment, and every member fetches its own part.
 //!
-//! v3: static members (KIP-345). v4: flexible. v5: protocol type and name, which must be there and must match
+//! v3: static members (KIP-345). v4: flexible. v5: protocol type and name, which must be present and must match
 //! (KIP-559).
 //!
-//! The answer waits until the leader has sent the assignment, and it is stored.
+//! The response is delayed until the leader has sent the assignment and it has been stored.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use ottla_coordinator::group::{MemberId, SyncGroup, Synced};
 /// From this version on the protocol must be named.
 const NAMES_PROTOCOL: i16 = 5;
 
-/// Passes the assignment on, and waits for that of the member.
+/// Sends the request to the group's coordinator, and waits for the member's assignment.
 pub async fn handle(ctx: &Context, request: SyncGroupRequest) -> Reply<SyncGroupResponse> {
     if let Err(code) = check(ctx.request.version, &request) {
         return Reply::Now(refused(code));

@@ -1,10 +1,10 @@
-//! TxnOffsetCommit (28): a producer stores the offsets of a group as part of its transaction.
+//! TxnOffsetCommit (28): a producer commits a group's offsets as part of its transaction.
 //!
-//! v2: leader epochs. v3: flexible, with the member of the group (KIP-447). v4: TRANSACTION_ABORTABLE replaces
-//! INVALID_TXN_STATE. v5: adds the group to the transaction by itself (KIP-890). v6: topics by id.
+//! v2: leader epochs. v3: flexible, and identifies the group member (KIP-447). v4: TRANSACTION_ABORTABLE replaces
+//! INVALID_TXN_STATE. v5: implicitly adds the group to the transaction (KIP-890). v6: topics by ID.
 //!
-//! The offsets count once the transaction is committed. Before version 2 a coordinator that is loading answers
-//! COORDINATOR_NOT_AVAILABLE.
+//! The offsets take effect once the transaction is committed. Before version 2, a coordinator that is loading responds
+//! with COORDINATOR_NOT_AVAILABLE.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ const KNOWS_LOADING: i16 = 2;
 const KNOWS_ABORTABLE: i16 = 4;
 const ADDS_PARTITIONS: i16 = 5;
 const TOPIC_IDS: i16 = 6;
-/// Every batch of a coordinator has this sequence.
+/// The sequence number of every batch that a coordinator writes.
 const SEQUENCE: i32 = 0;
 
 offset_messages! {

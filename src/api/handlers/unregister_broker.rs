@@ -1,6 +1,7 @@
-//! UnregisterBroker (64): removes a broker that will not return from the cluster.
+//! UnregisterBroker (64): removes a permanently stopped broker from the cluster.
 //!
-//! v0: the only one. An unknown broker gets BROKER_ID_NOT_REGISTERED. One that is alive registers again at once.
+//! v0: the only version. An unknown broker gets BROKER_ID_NOT_REGISTERED. A broker that is still running registers
+//! again immediately.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
@@ -9,7 +10,7 @@ use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::ids::BrokerId;
 
-/// Asks the quorum, and answers once the broker is out of the image.
+/// Submits the request to the quorum, and responds once the broker has been removed from the image.
 pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<UnregisterBrokerResponse> {
     let services = &ctx.services;
     let timeout_ms = services.config.load().broker().request_timeout_ms;

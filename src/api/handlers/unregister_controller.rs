@@ -1,9 +1,9 @@
-//! UnregisterController (94): removes a controller that will not return from the registered ones.
+//! UnregisterController (94): removes a permanently stopped controller from the list of registered controllers.
 //!
-//! v0: the only one. Kafka keeps that list beside the voters of the quorum; here the voters are the list, so a removed
-//! voter is unregistered already. An id that does not vote is answered with success, not with
-//! CONTROLLER_ID_NOT_REGISTERED as in Kafka, because `kafka-metadata-quorum remove-controller --unregister` asks right
-//! after the removal.
+//! v0: the only version. Kafka keeps that list separately from the quorum's voters; here the voters are the list, so a
+//! removed voter is already unregistered. An ID that is not a voter gets a successful response, not
+//! CONTROLLER_ID_NOT_REGISTERED as in Kafka, because `kafka-metadata-quorum remove-controller --unregister` sends this
+//! request right after the removal.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
@@ -12,7 +12,7 @@ use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::error::{ApiError, ErrorCode};
 
-/// The request is an UnregisterBroker by its bytes: its broker is the controller.
+/// The request has the same wire format as UnregisterBroker, with the controller's ID in the broker ID field.
 pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<UnregisterBrokerResponse> {
     let id = request.broker_id.0;
     let voters = ctx.services.metadata.controllers();

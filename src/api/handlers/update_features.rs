@@ -1,8 +1,8 @@
 //! UpdateFeatures (57): finalizes feature levels for the cluster (KIP-584).
 //!
-//! v0: whether a downgrade is allowed, which Kafka's controller does not look at, and neither do we: v0 only upgrades.
-//! v1: safe and unsafe downgrades, dry runs (KIP-778). v2: no results per feature any more; every update is made or
-//! none (KIP-1022).
+//! v0: a flag that allows downgrades. Like Kafka's controller, Ottla ignores it, so v0 only upgrades. v1: safe and
+//! unsafe downgrades, dry runs (KIP-778). v2: per-feature results are removed; either all updates are applied or none
+//! (KIP-1022).
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -17,7 +17,7 @@ use ottla_metadata::{FeatureUpdate, UpgradeType};
 /// The last version with results per feature.
 const RESULTS_MAX: i16 = 1;
 
-/// Asks the quorum, and answers once the levels are in the image.
+/// Submits the updates to the quorum, and responds once the levels are in the image.
 pub async fn handle(ctx: &Context, request: UpdateFeaturesRequest) -> Reply<UpdateFeaturesResponse> {
     let updates: Vec<FeatureUpdate> =
         request.feature_updates.iter().map(|update| self::update(ctx.request.version, update)).collect();

@@ -11,7 +11,8 @@ use ottla_base::ids::BrokerId;
 use ottla_metadata::{Member, MemberEndpoint};
 use ottla_peer::Address;
 
-/// Updates the voter on the leader. The answer names the leader, for voters that sent the request to another node.
+/// Updates the voter on the leader. The response identifies the leader, for voters that sent the request to another
+/// node.
 pub async fn handle(ctx: &Context, request: UpdateRaftVoterRequest) -> Reply<UpdateRaftVoterResponse> {
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {

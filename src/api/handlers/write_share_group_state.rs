@@ -1,6 +1,6 @@
-//! WriteShareGroupState (85): the leader of partitions writes what share groups have been delivered (KIP-932).
+//! WriteShareGroupState (85): sent by a partition leader to persist the delivery state of share partitions (KIP-932).
 //!
-//! v1: how many records behind the start are done with (KIP-1226).
+//! v1: the number of records after the start offset whose delivery is complete (KIP-1226).
 
 use kafka_protocol::messages::write_share_group_state_request::PartitionData;
 use kafka_protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};

@@ -1,7 +1,8 @@
-//! WriteTxnMarkers (27): the coordinator of a transaction has its end written to partitions that this broker leads.
+//! WriteTxnMarkers (27): sent by a transaction coordinator to write commit or abort markers to partitions that this
+//! broker leads.
 //!
-//! v1: flexible. v2: the version of the transaction. `kafka-transactions.sh abort` sends it, too, to end a transaction
-//! that its coordinator has forgotten.
+//! v1: flexible. v2: the transaction version. `kafka-transactions.sh abort` also sends it, to end a transaction that
+//! its coordinator no longer knows.
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -19,7 +20,7 @@ use ottla_coordinator::transaction::TransactionTopic;
 use ottla_records::EndMarker;
 use ottla_wire::bridge;
 
-/// Writes every marker, and answers when all are committed.
+/// Writes every marker, and responds once all of them are committed.
 pub async fn handle(ctx: &Context, request: WriteTxnMarkersRequest) -> Reply<WriteTxnMarkersResponse> {
     let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {

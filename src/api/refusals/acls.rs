@@ -1,4 +1,4 @@
-//! Keeps what the authorizer denies a client that has asked for it.
+//! Records a refusal when the authorizer denies something that a client explicitly requested.
 
 use crate::context::Services;
 use ottla_base::error::ErrorCode;
@@ -8,7 +8,7 @@ use ottla_broker::diagnostics::refusals::{RefusalGrounds, RefusalKey};
 use ottla_broker::diagnostics::remedies::AclDenial;
 use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
-/// A client that is denied something.
+/// A client whose request was denied.
 pub(crate) struct DeniedClient<'a> {
     pub services: &'a Services,
     pub requester: &'a Requester,
@@ -28,7 +28,7 @@ pub(crate) fn denied(resource_type: ResourceType) -> ErrorCode {
 }
 
 impl Services {
-    /// Asks the authorizer for the caller of an HTTP service, and keeps the denial of an explicit question.
+    /// Queries the authorizer for the caller of an HTTP service, and records a refusal if an explicit check is denied.
     pub fn authorize_caller(&self, requester: &Requester, request: Question<'_>) -> bool {
         let is_allowed = self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(requester, request));
         if !is_allowed && request.is_explicit {
@@ -39,7 +39,8 @@ impl Services {
     }
 }
 
-/// Audits the denial of a topic that the caller of an HTTP service has reached by an id, and must not learn.
+/// Audits the denial of a topic that the caller of an HTTP service reached through an ID, and whose name it must not
+/// learn.
 pub fn deny_hidden_topic(services: &Services, requester: &Requester, operation: Operation, name: &str) {
     let request = Question { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
     if services.authorizer.get().is_some_and(|authorizer| !authorizer.authorize(requester, request)) {
@@ -49,7 +50,7 @@ pub fn deny_hidden_topic(services: &Services, requester: &Requester, operation: 
 }
 
 impl DeniedClient<'_> {
-    /// Keeps that `required` was denied on the resource called `name`.
+    /// Records that `required` was denied on the resource called `name`.
     pub(crate) fn note(&self, required: Requirement, name: &str, is_by_id: bool) {
         self.services.refusals.note(self.key(required.resource_type, name), self.limit, || {
             let (reason, remedies) = self.advise(required, name, |denial| (denial.reason(), denial.remedies()));
@@ -57,7 +58,8 @@ impl DeniedClient<'_> {
         });
     }
 
-    /// Keeps that the client got no producer id. Its request names no topic, but an earlier one may have.
+    /// Records that the client was denied a producer ID. That request names no topic, but an earlier denied request may
+    /// have.
     pub(crate) fn note_idempotent_producer(&self) {
         const WRITE: Requirement = Operation::Write.on(ResourceType::Topic).or_on_cluster(Operation::IdempotentWrite);
         let key = self.key(ResourceType::Cluster, CLUSTER_NAME);

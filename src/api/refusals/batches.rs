@@ -1,4 +1,4 @@
-//! Keeps the refusals of produced batches, with the numbers that decided.
+//! Records refusals for rejected produce batches, including the values and limits that caused the rejection.
 
 use kafka_protocol::messages::produce_response::TopicProduceResponse;
 
@@ -16,11 +16,11 @@ use ottla_partitions::{AppendRefused, Partition};
 use ottla_records::BatchHeader;
 use ottla_security::acl::ResourceType;
 
-/// A partition with more producers is not searched for the one that was refused.
+/// A partition with more producers than this is not searched for the rejected producer.
 const PRODUCERS_SEARCHED_MAX: usize = 1000;
 
 impl Context {
-    /// Keeps the refusal of a batch, unless its producer only has to look for the leader or to wait a moment.
+    /// Records a refusal for a rejected batch, unless the producer only needs to find the leader or retry shortly.
     #[cold]
     pub(crate) fn note_refused_batch(&self, topic: &Topic, sent: SentBatch, refused: &AppendRefused) {
         let Ok(partition) = self.services.partitions.of(topic, sent.partition) else { return };
@@ -43,7 +43,7 @@ impl Context {
         self.note_refusal(resource, refused.code.name(), || explain(topic, &partition, sent, refused));
     }
 
-    /// Keeps that a batch was appended, and then had too few replicas to be acknowledged.
+    /// Records that a batch was appended but then had too few replicas to be acknowledged.
     pub(crate) fn note_unreplicated(&self, response: &TopicProduceResponse, partition: PartitionIndex) {
         let image = self.services.metadata.image();
         if let Some(topic) = image.topics.by_id(response.topic_id.into()).or(image.topics.by_name(&response.name)) {

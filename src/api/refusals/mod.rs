@@ -1,9 +1,9 @@
-//! Keeps the refusals of requests, each with a sentence that says why ([`ottla_broker::diagnostics::refusals`]).
+//! Records rejected requests as refusals, each with an explanation ([`ottla_broker::diagnostics::refusals`]).
 //!
-//! Errors that clients meet and overcome in their normal work, such as a leader that has moved, are no refusals.
+//! Errors that clients encounter and recover from in normal operation, such as a leader change, are not recorded.
 //!
-//! Invariants: no sentence holds a password, a token or a record. A forwarded request is kept by the broker that
-//! received it, because a node that is only a controller takes no questions.
+//! Invariants: no explanation contains a password, a token or a record. A forwarded request is recorded by the broker
+//! that received it, because a controller-only node does not serve admin requests.
 
 pub(crate) mod acls;
 pub(crate) mod batches;
@@ -31,7 +31,7 @@ use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Body, Response, ResponseTo};
 
 impl Connection {
-    /// Keeps the refusal of a frame that announces `size` bytes, where `bytes_max` are allowed.
+    /// Records a refusal for a frame that declares `size` bytes when the limit is `bytes_max`.
     pub fn note_refused_frame(&self, refusals: &Refusals, size: i32, bytes_max: usize, api_key: Option<i16>) {
         let principal = self.principal();
         let is_open = self.is_open();
@@ -48,7 +48,7 @@ impl Connection {
             _ if size < 0 || size.to_be_bytes().iter().all(|byte| byte.is_ascii_uppercase() || *byte == b' ') => {
                 ("WRONG_PROTOCOL", format!("The client is not using the Kafka protocol on listener {}", self.listener))
             }
-            // Before the login, the size may be the beginning of a password.
+            // Before authentication, the size field may actually be the start of a password, so it is not shown.
             _ if !is_open => {
                 ("REQUEST_TOO_LARGE", format!("A request sent before authentication exceeds {most} bytes"))
             }
@@ -63,19 +63,19 @@ impl Connection {
         refusals.note(key, None, || reason.into());
     }
 
-    /// The client id of its first request; empty until then.
+    /// The client ID of the connection's first request, or an empty string before that request.
     pub(crate) fn client_id(&self) -> &str {
         self.registered.get().and_then(Option::as_ref).map_or("", |client| client.client_id())
     }
 
-    /// The key of a refusal of this client; the caller adds the principal and the resource.
+    /// Returns the refusal key for this client. The caller adds the principal and the resource.
     pub(crate) fn refusal<'a>(&self, client_id: &'a str, api: &'static str, error: &'static str) -> RefusalKey<'a> {
         RefusalKey { principal: None, client_id, host: self.peer.ip(), api, resource: None, error }
     }
 }
 
 impl Services {
-    /// Logs and keeps the refusal of a frame that closes its connection; `why` is the sentence of `admit`.
+    /// Logs and records a refusal for a frame that closes its connection. `why` is the error message from `admit`.
     pub(crate) fn note_unreadable(&self, connection: &Connection, frame: &Bytes, why: &str) {
         let head = header::parse(frame).ok().map(|(head, _)| head);
         let api = head.as_ref().and_then(|head| table::find(head.api_key));
@@ -96,7 +96,8 @@ impl Services {
         self.refusals.note(RefusalKey { principal: Some(&connection.principal()), ..key }, None, explain);
     }
 
-    /// Keeps a failed login. `user` must exist: an unknown name may be a password in the wrong field.
+    /// Records a failed authentication. `user` must be an existing user, because an unknown name may be a password
+    /// entered in the wrong field.
     pub(crate) fn note_failed_login(&self, key: RefusalKey<'_>, user: Option<&str>, why: &str) {
         let is_mismatch = [WRONG_CREDENTIALS, WRONG_SCRAM_CREDENTIALS].iter().any(|words| why.contains(words));
         let explain = || match user {
@@ -113,7 +114,7 @@ impl Services {
         self.refusals.note(RefusalKey { resource, ..key }, None, || explain().into());
     }
 
-    /// Keeps a failed login to an HTTP service, whose port has the mechanisms `offered`.
+    /// Records a failed authentication to an HTTP service whose port offers the mechanisms in `offered`.
     pub fn note_failed_web_login(&self, host: IpAddr, offered: &[EnabledMechanism], user: Option<&str>, why: &str) {
         let error = ErrorCode::SaslAuthenticationFailed.name();
         let key = RefusalKey { principal: None, client_id: "", host, api: "HTTP", resource: None, error };
@@ -131,7 +132,7 @@ pub fn has_user(services: &Services, offered: &[EnabledMechanism], user: &str) -
 }
 
 impl Context {
-    /// Keeps a refusal of this request.
+    /// Records a refusal for this request.
     pub(crate) fn note_refusal(
         &self,
         resource: Option<(ResourceType, &str)>,
@@ -146,7 +147,7 @@ impl Context {
         }
     }
 
-    /// Keeps an error in the response, if it is a refusal that its code explains.
+    /// Records a refusal for an error in the response, if the error code alone explains it.
     pub(crate) fn note_error(&self, code: ErrorCode) {
         let RequestHead { api_key, version, .. } = self.request;
         if code == ErrorCode::UnsupportedVersion && versions::is_for_zookeeper(api_key, version) {
@@ -155,14 +156,14 @@ impl Context {
         if code == ErrorCode::PolicyViolation {
             return self.note_policy_error();
         }
-        // What brokers tell each other about a producer is told to that producer too.
+        // Inter-broker requests are skipped, because an error about a producer is also returned to that producer.
         let Some(((resource_type, reason), client)) = reason_of(code).zip(self.registered()) else { return };
         let name = resource_type.and_then(|resource_type| client.only_name(resource_type));
         self.note_refusal(resource_type.zip(name.as_deref()), code.name(), || reason.to_owned().into());
     }
 
-    /// Keeps what the controller has refused of a forwarded request, whose `body` this is. For the reason of a denial,
-    /// the same ACLs are asked here.
+    /// Records the refusals in the controller's response to the forwarded request in `body`. To explain a denial, the
+    /// same ACLs are evaluated locally.
     pub(crate) fn note_forwarded(&self, api: &Api, body: Bytes, response: &Response) {
         let to = ResponseTo::from(&self.request);
         let parsed = header::parse_response(&response.without_size(), to.api_key, to.version);
@@ -186,7 +187,7 @@ impl Context {
         }
     }
 
-    /// Keeps that a quota makes the client wait.
+    /// Records that the client was throttled by a quota.
     pub(crate) fn note_throttle(&self, resource: Resource, wait_ms: u64) {
         self.registered().inspect(|client| client.throttled(wait_ms));
         let key = resource.key();
@@ -214,7 +215,7 @@ impl Context {
     }
 }
 
-/// What an error code says by itself, and the type of resource that it is about.
+/// Returns the explanation that an error code implies, and the type of resource that it concerns.
 fn reason_of(code: ErrorCode) -> Option<(Option<ResourceType>, &'static str)> {
     let group = Some(ResourceType::Group);
     let transaction = Some(ResourceType::TransactionalId);

@@ -30,7 +30,8 @@ impl Context {
         self.note_refusal(resource, why.code.name(), || grounds(why.message.trim_end_matches('.')));
     }
 
-    /// Records a `POLICY_VIOLATION` in a response that may have been forwarded, and of which only the code is known.
+    /// Records a `POLICY_VIOLATION` for which only the error code is known, because the response may have been
+    /// forwarded.
     pub(crate) fn note_policy_error(&self) {
         const REASON: &str = "The request violates a topic policy or another restriction on topic changes. For \
                               details, see the error message returned to the client";

@@ -1,4 +1,4 @@
-//! Why a version of a request is not served, and what would help its client.
+//! Explains why a request version is not supported, and suggests a remedy.
 
 use kafka_protocol::messages::{FetchRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest};
 use kafka_protocol::protocol::Request;
@@ -8,7 +8,7 @@ use crate::table::{Api, OLD_VERSIONS};
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_broker::diagnostics::refusals::RefusalGrounds;
 
-/// The reason for a version of which [`is_for_zookeeper`] holds.
+/// The explanation for a version for which [`is_for_zookeeper`] returns true.
 pub(super) const FOR_ZOOKEEPER: &str = "Version 0 of this request is not supported, because it stores offsets in \
     ZooKeeper. Configure the client to store offsets in Kafka";
 
@@ -34,7 +34,7 @@ impl UnservedVersion {
         (!(served_min..=*api.versions.end()).contains(&version)).then_some(UnservedVersion { api, version, served_min })
     }
 
-    /// A sentence about what helps, without its full stop.
+    /// Returns a sentence that describes the remedy, without the final period.
     pub fn cure(self) -> Option<String> {
         let has_records = [ProduceRequest::KEY, FetchRequest::KEY].contains(&self.api.key);
         if self.is_served_by_setting() {
@@ -72,7 +72,7 @@ impl UnservedVersion {
     }
 }
 
-/// True for the versions that are answered with nothing but UNSUPPORTED_VERSION, even with [`OLD_VERSIONS`].
+/// True for the versions that always get UNSUPPORTED_VERSION, even with [`OLD_VERSIONS`].
 pub(super) fn is_for_zookeeper(api_key: i16, version: i16) -> bool {
     version == 0 && [OffsetCommitRequest::KEY, OffsetFetchRequest::KEY].contains(&api_key)
 }

@@ -1,4 +1,4 @@
-//! The acknowledgements of the members of share groups, in ShareFetch and in ShareAcknowledge.
+//! Acknowledgements from share group members, in ShareFetch and ShareAcknowledge requests.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub struct AcknowledgementBatch {
 }
 
 impl Context {
-    /// The member that sends a request about its share group; the errors are Kafka's.
+    /// Validates and returns the share group member that sent a request. The errors match Kafka's.
     pub fn share_member(&self, group: Option<&str>, member: Option<&str>) -> Result<ShareMemberId, ApiError> {
         if self.services.metadata.image().features.share_version() == 0 {
             return Err(ErrorCode::UnsupportedVersion.into());
@@ -38,8 +38,8 @@ impl Context {
         Ok(ShareMemberId { group: Arc::from(group), id: Arc::from(member) })
     }
 
-    /// Takes the acknowledgements of a member. All are applied when this returns; the future resolves when they are
-    /// written. `is_renewal`: locks may be renewed.
+    /// Applies a member's acknowledgements. All of them are applied when this returns, and the future resolves once
+    /// they are persisted. `is_renewal` allows locks to be renewed.
     pub fn acknowledge_records(
         &self,
         member: &ShareMemberId,
@@ -63,14 +63,14 @@ impl Context {
     }
 }
 
-/// Refuses a partition that is unknown, or whose topic the member may not read.
+/// Rejects a partition that is unknown, or whose topic the member may not read.
 pub fn check_partition(image: &ClusterImage, permissions: &Permissions, id: TopicIdPartition) -> Result<(), ErrorCode> {
     let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
     permissions.authorize_found_topic(&topic.name)?;
     topic.partition(id.partition).map(drop).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// Checks and reads the acknowledgements for one partition.
+/// Validates and parses the acknowledgements for one partition.
 fn read(batches: &[AcknowledgementBatch], is_renewal: bool) -> Result<Vec<Acknowledgement>, ErrorCode> {
     let mut read: Vec<Acknowledgement> = Vec::new();
     let mut next: Offset = 0;

@@ -11,7 +11,7 @@ use ottla_partitions::DeferredBatches;
 #[derive(Default)]
 pub(crate) struct AcquiredRecords {
     pub shared: SharedReads,
-    /// The batches that are missing from `shared`.
+    /// The deferred batches, which are not included in `shared`.
     pub deferred: BTreeMap<TopicIdPartition, DeferredBatches>,
     pub memory: Option<Reservation>,
 }
@@ -24,7 +24,7 @@ impl AcquiredRecords {
     }
 }
 
-/// Acquires records. If the connection can, it defers the batches for which there is no memory.
+/// Acquires records. If the connection supports deferred records, the batches that do not fit in memory are deferred.
 pub(crate) async fn acquire(ctx: &Context, fetch: &ShareFetch, targets: &[ShareTarget]) -> AcquiredRecords {
     let groups = &ctx.services.share_groups;
     if targets.is_empty() {

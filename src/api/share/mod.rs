@@ -1,4 +1,4 @@
-//! Requests and responses about share groups (KIP-932). The deliveries are in [`ottla_broker::share`].
+//! Share group requests and responses (KIP-932). Record delivery is implemented in [`ottla_broker::share`].
 
 mod acknowledgements;
 mod acquisition;

@@ -1,4 +1,4 @@
-//! The body of a ShareFetch answer, encoded by hand so that record batches are never copied.
+//! The body of a ShareFetch response, encoded by hand so that record batches are never copied.
 //!
 //! Invariant: the bytes equal what the protocol crate would encode; a test compares them.
 
@@ -17,10 +17,10 @@ use ottla_partitions::share::AcquiredRange;
 use ottla_partitions::{DeferredBatches, DeferredReads};
 use ottla_wire::reply::Body;
 
-/// A version of Fetch with the same lengths and tags.
+/// A Fetch version that encodes lengths and tags the same way as ShareFetch.
 const LIKE_FETCH: i16 = 17;
 
-/// One partition's part.
+/// The response for one partition.
 #[derive(Default)]
 pub struct SharePartitionAnswer {
     pub error: Option<ErrorCode>,
@@ -31,20 +31,20 @@ pub struct SharePartitionAnswer {
     pub acquired: Vec<AcquiredRange>,
 }
 
-/// A whole answer.
+/// A complete ShareFetch response.
 pub struct ShareFetchReply {
     pub throttle_time_ms: i32,
     pub error: ApiError,
     /// How long records are locked.
     pub lock_ms: i32,
-    /// In the order of ids.
+    /// The partitions, sorted by topic ID and partition index.
     pub partitions: Vec<(TopicIdPartition, SharePartitionAnswer)>,
     pub nodes: Vec<Node>,
 }
 
 impl ShareFetchReply {
-    /// What was acquired and acknowledged; the partitions in `named` are in it in any case. The times say how long the
-    /// client is throttled, and how long records are locked.
+    /// Builds the response from the acquired records and the acknowledgement results. The partitions in `named` are
+    /// always included. The two times are the client's throttle time and the record lock duration.
     pub fn new(
         ctx: &Context,
         named: Vec<TopicIdPartition>,
@@ -77,7 +77,7 @@ impl ShareFetchReply {
         ShareFetchReply { throttle_time_ms, error: ErrorCode::None.into(), lock_ms, partitions, nodes }
     }
 
-    /// An answer without records.
+    /// Builds an error response, which has no records.
     pub fn refused(error: ApiError) -> ShareFetchReply {
         ShareFetchReply { throttle_time_ms: 0, error, lock_ms: 0, partitions: Vec::new(), nodes: Vec::new() }
     }
@@ -86,7 +86,7 @@ impl ShareFetchReply {
         self.encode_with(DeferredReads::new())
     }
 
-    /// The same, with the batches that some partitions have deferred.
+    /// Encodes the response, including the batches that some partitions have deferred.
     pub(crate) fn encode_streamed(self, mut deferred: BTreeMap<TopicIdPartition, DeferredBatches>) -> Body {
         let places = self.partitions.iter().enumerate();
         let deferred = places.filter_map(|(at, (id, _))| Some((at, deferred.remove(id)?))).collect();

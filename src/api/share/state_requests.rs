@@ -1,11 +1,11 @@
 //! The part that the five requests to a share coordinator have in common. The protocol crate gives each of them types
 //! of its own with the same fields, so this is a macro.
 
-/// The reply to a request about the state of share partitions.
+/// Builds the reply to a share partition state request.
 ///
-/// The first closure makes the coordinator's request for one partition. The three names are the types of the response,
-/// of a topic in it and of a partition in it. The last closure, if there is one, adds the coordinator's answer to the
-/// result of a partition.
+/// The first closure builds the coordinator request for one partition. The three names are the types of the response,
+/// of a topic in it and of a partition in it. The optional last closure adds the coordinator's response to the result
+/// of a partition.
 macro_rules! coordinate {
     (
         $ctx:ident, $request:ident, |$key:ident, $asked:pat_param| $call:expr,

@@ -1,9 +1,9 @@
-//! Futures that compute for long between two awaits, such as a list of all groups.
+//! Offloads futures that compute for a long time between two awaits, such as listing all groups.
 //!
-//! On a worker of the runtime such a future delays producers: while it runs, the sockets may not be polled at all.
+//! On a runtime worker, such a future delays producers: while it runs, the sockets may not be polled at all.
 //!
-//! Invariant: a turn is held for one poll, by a task of its own. So futures that await each other cannot deadlock, and
-//! one that waits, or is no longer polled, holds neither a turn nor a thread.
+//! Invariant: a permit is held for a single poll, by a separate task. Futures that await each other therefore cannot
+//! deadlock, and a future that is waiting, or is no longer polled, holds neither a permit nor a thread.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use tokio::sync::Notify;
 
 use super::{BoxFuture, Env};
 
-/// The polls that run at the same time.
+/// The maximum number of concurrent polls.
 pub(super) const TURNS: u32 = 8;
 
-/// Keeps a wake-up that comes during a poll.
+/// Remembers a wake-up that arrives during a poll.
 #[derive(Default)]
 struct AsideWaker(Notify);
 
 impl Env {
-    /// Awaits `future`, but polls it on blocking threads; in place in simulation. Each poll costs some 30 µs more.
+    /// Awaits `future`, but polls it on blocking threads (inline in simulation). Each poll costs about 30 µs more.
     pub async fn aside<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> T {
         let mut future: BoxFuture<'static, T> = Box::pin(future);
         if self.0.simulated {
@@ -46,8 +46,8 @@ impl Env {
         }
     }
 
-    /// Waits for the polls of [`Env::aside`] that run, and lets no other begin. A timer panics if it is polled after
-    /// the end of its runtime.
+    /// Waits for the running polls of [`Env::aside`] and prevents new ones, because a timer panics if it is polled
+    /// after its runtime has shut down.
     pub async fn end_aside(&self) {
         if let Ok(turns) = self.0.aside_turns.acquire_many(TURNS).await {
             turns.forget();

@@ -1,8 +1,9 @@
-//! The TCP socket below a client's stream, for what a byte stream cannot do: to send from a file, and to see how much
-//! has arrived.
+//! The TCP socket underneath a client's stream, for operations that a byte stream lacks: sending from a file, and
+//! checking how many bytes have arrived.
 //!
-//! The socket is registered for reading only. A writer that finds it full registers it with its own runtime, for as
-//! long as it writes. Otherwise each bit of free space would wake a network thread, only to wake the one that sends.
+//! The socket is registered for reading only. A writer that finds it full registers it with its own runtime for the
+//! duration of the write. Otherwise, any space freed in the send buffer would wake a network thread, only for it to
+//! wake the sending thread.
 
 use std::fs::File;
 use std::future::poll_fn;
@@ -26,11 +27,11 @@ use tokio::time::{Instant, Sleep};
 use super::{Duplex, Env, KernelListener, Listener};
 use crate::system;
 
-/// How long a writer without a second descriptor waits before it tries again. The pause doubles each time.
+/// How long a writer without a duplicate descriptor waits before it retries. The delay doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Second descriptors may take a sixteenth of the limit, so that slow clients leave enough for data files.
+/// Duplicate descriptors may use a sixteenth of the open file limit, so that slow clients leave enough for data files.
 static SECOND_DESCRIPTORS: LazyLock<Semaphore> = LazyLock::new(|| {
     let count = system::open_files_limit().and_then(|limit| usize::try_from(limit / 16).ok());
     Semaphore::new(count.unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))
@@ -56,16 +57,16 @@ pub struct ClientStream {
 pub struct ClientSocket(Arc<SharedSocket>);
 
 struct SharedSocket {
-    /// Tokio's only type that is registered for reading alone, and reads into uninitialized memory.
+    /// A pipe receiver is the only tokio type that registers for reading only and reads into uninitialized memory.
     reading: pipe::Receiver,
     writing: Mutex<Option<SpaceWait>>,
 }
 
 /// How a writer learns that a full socket has space.
 enum SpaceWait {
-    /// A second descriptor, since a runtime accepts each only once.
+    /// Waits on a duplicate descriptor, since a runtime can register each descriptor only once.
     Registered { writing: pipe::Sender, _permit: SemaphorePermit<'static> },
-    /// No descriptor is available.
+    /// Polls on a timer, because no descriptor is available.
     Polling { timer: Pin<Box<Sleep>>, pause: Duration },
 }
 
@@ -109,18 +110,18 @@ impl ClientSocket {
         poll_fn(|context| self.poll_send(context, &mut send)).await
     }
 
-    /// Sends up to `bytes` of `file` from `at` on, without copying them. Call it from [`ClientSocket::send_with`].
+    /// Sends up to `bytes` of `file`, starting at `at`, without copying them. Call it from [`ClientSocket::send_with`].
     pub fn try_send_file(&self, file: &File, at: u64, bytes: usize) -> io::Result<usize> {
         let Some(length) = NonZeroUsize::new(bytes) else { return Ok(0) };
         self.socket().sendfile(file, usize::try_from(at).map_err(io::Error::other)?, Some(length))
     }
 
-    /// Writes bytes that more will follow at once, so that they need no packet of their own.
+    /// Writes bytes that will be followed immediately by more, so that they need no packet of their own.
     pub async fn write_prefix(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         self.send_with(|| self.socket().send_vectored_with_flags(slices, system::MORE_FOLLOWS)).await
     }
 
-    /// Ends the registration of the last writer. Call it before another runtime writes.
+    /// Deregisters the last writer. Call it before another runtime writes.
     pub fn release_writer(&self) {
         self.0.writing.lock().take();
     }
@@ -130,7 +131,7 @@ impl ClientSocket {
         rustix::io::ioctl_fionread(&self.0.reading).map_or(0, |bytes| bytes as usize)
     }
 
-    /// Ends the connection, although a blocked thread may still hold the socket. What it has not sent is discarded.
+    /// Aborts the connection, even if a blocked thread still holds the socket. Unsent data is discarded.
     pub fn abort(&self) {
         let _ = self.socket().set_linger(Some(std::time::Duration::ZERO));
         let _ = self.socket().shutdown(Shutdown::Both);
@@ -142,7 +143,7 @@ impl ClientSocket {
 
     fn poll_send<T>(&self, context: &mut Context<'_>, mut send: impl FnMut() -> io::Result<T>) -> Poll<io::Result<T>> {
         let progress = ready!(coop::poll_proceed(context));
-        // Space that appears from now on is news, and wakes this task.
+        // Clear the readiness, so that any space freed from now on wakes this task.
         let _ = self.poll_space(context)?;
         loop {
             match send() {
@@ -171,7 +172,7 @@ impl ClientSocket {
         })
     }
 
-    /// Takes the news that the socket has space, or may have.
+    /// Consumes the readiness event that signals that the socket has, or may have, space.
     fn poll_space(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut *self.0.writing.lock() {
             Some(SpaceWait::Registered { writing, .. }) => writing.poll_write_ready(context).map_ok(|()| {
@@ -200,7 +201,8 @@ impl AsyncRead for ClientSocket {
         loop {
             ready!(reading.poll_read_ready(context))?;
             let mut outcome = Err(io::ErrorKind::WouldBlock.into());
-            // A short read has emptied the socket. Saying so saves the call that would find out.
+            // A short read has drained the socket. Clearing the readiness now saves the system call that would discover
+            // this.
             let _ = reading.try_io(|| {
                 outcome = reading.try_read_buf(into);
                 let is_short = matches!(outcome, Ok(1..)) && into.remaining() > 0;

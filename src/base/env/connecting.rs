@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-/// How long an attempt is pending before the next address is tried beside it.
+/// How long an attempt may be pending before the next address is tried in parallel.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Sets the options of every connection. Keepalive uses the kernel's timers, as in Kafka.
@@ -39,7 +39,7 @@ pub(super) async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
         }
     }
     let significance = |failure: &io::Error| match failure.raw_os_error() {
-        // This machine does not have that version of IP.
+        // This machine does not support that IP version.
         Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL) => 0,
         Some(libc::ECONNREFUSED) => 1,
         _ => 2,

@@ -1,7 +1,8 @@
-//! Deferred wake-ups of other threads: they are sent only when the current task has done all that it can do at once.
+//! Deferred wake-ups of other threads: they are sent only when the current task has done all that it can without
+//! waiting.
 //!
-//! A connection that has read several batches queues a write for each. If the first write woke the storage writer, it
-//! would commit only some of them, or go back to sleep to wait for the rest.
+//! A connection that has read several batches queues a write for each. If the first write woke the storage writer, the
+//! writer would commit only some of them, or go back to sleep to wait for the rest.
 //!
 //! Invariant: a deferred wake-up is sent at the end of the poll that requested it, even if that poll panics.
 
@@ -14,7 +15,7 @@ use parking_lot::Condvar;
 
 thread_local! {
     static IS_DEFERRING: Cell<bool> = const { Cell::new(false) };
-    /// Without duplicates.
+    /// The pending wake-ups, without duplicates.
     static DEFERRED: RefCell<Vec<Arc<Condvar>>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -29,7 +30,7 @@ pub fn deferring<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::
     })
 }
 
-/// Wakes a thread that waits for `signal`: within [`deferring`] at the end of the poll, elsewhere now.
+/// Wakes a thread that waits for `signal`: at the end of the poll within [`deferring`], and immediately elsewhere.
 pub fn notify_soon(signal: &Arc<Condvar>) {
     if !IS_DEFERRING.get() {
         signal.notify_one();

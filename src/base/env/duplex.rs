@@ -10,13 +10,13 @@ use crate::system;
 
 /// A byte stream between two processes.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {
-    /// From now on the reader is woken when the socket holds `bytes`, or has ended (`SO_RCVLOWAT`). The mark is 1 at
-    /// first, and stays as it is after an error.
+    /// Wakes the reader only once the socket holds `bytes` or is closed (`SO_RCVLOWAT`). The mark is initially 1, and
+    /// is unchanged after an error.
     fn set_low_water_mark(&self, _bytes: usize) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// While a read waits: bytes taken from the socket that are not readable yet, such as an incomplete TLS record.
+    /// The bytes that a pending read has taken from the socket but cannot return yet, such as an incomplete TLS record.
     fn withheld_bytes(&self) -> usize {
         0
     }

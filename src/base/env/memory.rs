@@ -1,7 +1,7 @@
-//! A network in memory for tests: hosts by name, links that can be cut and healed.
+//! An in-memory network for tests, with named hosts and links that can be cut and healed.
 //!
-//! Invariant: a cut link loses nothing and reports no error: bytes and connections wait until it is healed, as they do
-//! behind a switch that was unplugged.
+//! Invariant: a cut link loses nothing and reports no error. Bytes and connections wait until it is healed, as they do
+//! behind an unplugged switch.
 
 #![allow(clippy::disallowed_methods, reason = "the network outlives every process in it")]
 
@@ -24,7 +24,7 @@ type Accepted = mpsc::Sender<DuplexStream>;
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
     listeners: Arc<Mutex<BTreeMap<(String, u16), Accepted>>>,
-    /// Directed links that carry nothing.
+    /// The directed links that are cut.
     cut: Arc<watch::Sender<BTreeSet<(String, String)>>>,
 }
 
@@ -43,7 +43,7 @@ impl MemoryNetwork {
         self.cut.send_modify(|cut| cut.extend([(a.to_owned(), b.to_owned()), (b.to_owned(), a.to_owned())]));
     }
 
-    /// Cuts everything that goes from one host to another.
+    /// Cuts the link from one host to another, in that direction only.
     pub fn cut_one_way(&self, from: &str, to: &str) {
         self.cut.send_modify(|cut| _ = cut.insert((from.to_owned(), to.to_owned())));
     }
@@ -74,7 +74,7 @@ impl Net for Host {
             let back = (host.to_owned(), self.name.clone());
             let cut = &self.network.cut;
             for link in [&there, &back] {
-                // The sender is in `self`: it cannot have gone.
+                // The sender lives in `self`, so it cannot have been dropped.
                 let _ = cut.subscribe().wait_for(|cut| !cut.contains(link)).await;
             }
             let listener = self.network.listeners.lock().get(&(host.to_owned(), port)).cloned();

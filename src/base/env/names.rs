@@ -41,10 +41,10 @@ fn loopback(port: u16) -> [SocketAddr; 2] {
     [(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
 }
 
-/// Connections that may wait to be accepted; the kernel has a limit of its own (`net.core.somaxconn`).
+/// The accept backlog. The kernel applies its own limit as well (`net.core.somaxconn`).
 pub(super) const BACKLOG: u32 = 1024;
 
-/// How often another port is tried when the system chose one that is not free on every address.
+/// How many ports are tried when the port that the system chose is not free on every address.
 const PORTS_TRIED: u32 = 16;
 
 /// Listens on every address of `host` that this machine has: a client of `localhost` may try `127.0.0.1` or `::1` only.

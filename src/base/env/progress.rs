@@ -1,7 +1,7 @@
-//! Supervision of the progress of background tasks.
+//! Progress monitoring for background tasks.
 //!
-//! A task that has work, and makes no progress for [`STALL_TIMEOUT`], is *stalled*. The health endpoints name it. An
-//! attempt that fails is not progress, however far it gets.
+//! A task that has work but makes no progress for [`STALL_TIMEOUT`] is *stalled*, and the health endpoints report it. A
+//! failed attempt does not count as progress, however far it gets.
 
 use std::fmt::Display;
 use std::sync::{Arc, Weak};
@@ -57,22 +57,22 @@ impl SupervisedProgress {
         SupervisedProgress(task)
     }
 
-    /// The task has work. It has no effect on work that is already pending.
+    /// Reports that the task has work. Has no effect if work is already pending.
     pub fn begin(&self) {
         self.update(|_| {});
     }
 
-    /// The task has completed a step, and has more work.
+    /// Reports that the task has completed a step and has more work.
     pub fn advance(&self) {
         self.pause_until(self.0.env.now());
     }
 
-    /// The task has completed a step, and waits for a configured rate limit until `until`.
+    /// Reports that the task has completed a step and is waiting until `until` because of a configured rate limit.
     pub fn pause_until(&self, until: Instant) {
         self.update(|pending| pending.last_progress = pending.last_progress.max(until));
     }
 
-    /// An attempt has failed, and will be repeated.
+    /// Reports that an attempt has failed and will be retried.
     pub fn fail(&self, error: impl Display) {
         let now = self.0.env.now();
         self.update(|pending| {
@@ -81,7 +81,7 @@ impl SupervisedProgress {
         });
     }
 
-    /// The task has completed its work, or no longer has any.
+    /// Reports that the task has completed its work, or no longer has any.
     pub fn finish(&self) {
         *self.0.pending.lock() = None;
     }

@@ -1,6 +1,6 @@
-//! The threads on which a data directory's files are sent to clients, so that a disk that hangs blocks no other thread.
+//! The threads that send a data directory's files to clients, so that a hung disk blocks no other thread.
 //!
-//! Each waits for its own sockets. A runtime of several threads would wake a second one for every socket.
+//! Each thread polls its own sockets. A multi-threaded runtime would wake a second thread for every socket.
 
 use std::io;
 use std::num::NonZero;
@@ -11,10 +11,10 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Each sends several GB per second.
+/// Each thread can send several GB per second.
 const THREADS_MAX: usize = 8;
 
-/// They start as they are needed, and end when this is dropped.
+/// The sender threads of one data directory. They start on demand, and exit when this is dropped.
 pub struct SenderThreads {
     count_max: usize,
     threads: Mutex<Vec<SenderThread>>,

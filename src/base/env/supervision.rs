@@ -25,14 +25,14 @@ pub struct PanicRecord {
 
 static PANICS: Mutex<Option<PanicRecord>> = Mutex::new(None);
 
-/// Records a panic in any task or thread. For the panic hook.
+/// Records a panic in any task or thread. Called by the panic hook.
 pub fn record_panic(location: String) {
     let mut panics = PANICS.lock();
     let count = panics.as_ref().map_or(0, |earlier| earlier.count) + 1;
     *panics = Some(PanicRecord { count, at: Instant::now(), location });
 }
 
-/// `None` if [`record_panic`] was never called.
+/// The panics recorded so far; `None` if [`record_panic`] was never called.
 pub fn recorded_panics() -> Option<PanicRecord> {
     PANICS.lock().clone()
 }

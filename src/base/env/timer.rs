@@ -1,4 +1,4 @@
-//! One timer for many timeouts in a row, such as those of the reads of a connection.
+//! One timer for many consecutive timeouts, such as the read timeouts of a connection.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// A timeout that is used again and again. A new one would lock the runtime's timers twice each time; to move this one
-/// to a later time takes no lock.
+/// A reusable timeout. Creating a new timer would lock the runtime's timers twice each time, whereas moving this one to
+/// a later deadline takes no lock.
 #[derive(Default)]
 pub struct ReusedTimer(Option<Pin<Box<Sleep>>>);
 

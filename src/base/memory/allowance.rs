@@ -1,8 +1,8 @@
 //! A limit on state that clients create and that outlasts their requests, such as schemas.
 //!
-//! Stored state has no owner, so this remembers who has added how much since the limit was half used. The last fifth
-//! is kept for principals that have added less than is still free. The unnamed owner may use all of it. When state
-//! has expired or was deleted, all principals are credited in proportion.
+//! Stored state has no owner, so this tracks how much each principal has added since usage passed half of the limit.
+//! The last fifth is reserved for principals that have added less than is still free. The anonymous owner may use the
+//! whole limit. When state expires or is deleted, all principals are credited proportionally.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ struct AddedState {
 }
 
 impl StateAllowance {
-    /// True if `owner` may add `more` to `used`, which is then counted for it.
+    /// True if `owner` may add `more` to `used`. If so, the amount is charged to `owner`.
     pub fn admit(&self, owner: &str, more: usize, (used, limit): (usize, usize)) -> bool {
         let after = used.saturating_add(more);
         let mut added = self.0.lock();
@@ -43,7 +43,7 @@ impl StateAllowance {
         fits
     }
 
-    /// Forgets who has added how much.
+    /// Resets the per-principal accounting.
     pub(super) fn forget(&self) {
         *self.0.lock() = AddedState::default();
     }

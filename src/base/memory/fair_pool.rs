@@ -1,7 +1,7 @@
 //! A limited resource that principals share: bytes, threads or slots.
 //!
 //! Invariants: used = Σ permits. A principal gets at most four fifths of what the others leave, so none can take the
-//! whole pool. The unnamed owner is exempt: without authentication, all clients are one principal.
+//! whole pool. The anonymous owner is exempt: without authentication, all clients are one principal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Cheap to clone: clones are one pool.
+/// A pool that principals share fairly. Cheap to clone: clones refer to the same pool.
 #[derive(Clone)]
 pub struct FairPool(Arc<Mutex<FairLedger>>);
 
@@ -25,7 +25,7 @@ struct FairLedger {
     size: usize,
     used: usize,
     held: BTreeMap<Arc<str>, usize>,
-    /// At most one entry for each request in progress, and those that were abandoned since the last release.
+    /// At most one entry for each request in progress, plus those abandoned since the last release.
     waiting: VecDeque<(Arc<str>, usize, oneshot::Sender<FairPermit>)>,
 }
 
@@ -35,30 +35,30 @@ impl FairPool {
         FairPool(Arc::new(Mutex::new(FairLedger { size, ..FairLedger::default() })))
     }
 
-    /// A permit for nothing, which can grow.
+    /// An empty permit, which can grow later.
     pub fn empty_permit(&self, owner: &Arc<str>) -> FairPermit {
         FairPermit { pool: self.clone(), owner: Arc::clone(owner), amount: 0 }
     }
 
-    /// `None` if the pool or the owner's share is used up.
+    /// Takes `amount` without waiting; `None` if the pool or the owner's share is exhausted.
     pub fn try_take(&self, owner: &Arc<str>, amount: usize) -> Option<FairPermit> {
         let mut permit = self.empty_permit(owner);
         permit.try_resize(amount).then_some(permit)
     }
 
-    /// Waits until `amount` fits, which one above [`FairPool::amount_max`] never does. Safe to cancel.
+    /// Waits until `amount` is available. An amount above [`FairPool::amount_max`] waits forever. Cancel safe.
     pub async fn take(&self, owner: &Arc<str>, amount: usize) -> FairPermit {
         let mut permit = self.empty_permit(owner);
         permit.resize(amount).await;
         permit
     }
 
-    /// The most that `owner` can get of an unused pool.
+    /// The most that `owner` can take from an unused pool.
     pub fn amount_max(&self, owner: &str) -> usize {
         share(owner, self.size())
     }
 
-    /// What all permits of `owner` hold.
+    /// The total amount that `owner` holds.
     pub fn held_by(&self, owner: &str) -> usize {
         self.0.lock().held_by(owner)
     }
@@ -68,7 +68,7 @@ impl FairPool {
         self.0.lock().size
     }
 
-    /// What all permits hold.
+    /// The total amount held by all permits.
     pub fn used(&self) -> usize {
         self.0.lock().used
     }
@@ -77,7 +77,7 @@ impl FairPool {
         self.0.lock().size = size;
     }
 
-    /// Serves the waiters that fit, in their order.
+    /// Grants the waiting requests that fit, in arrival order.
     fn serve_waiting(&self) {
         let mut ledger = self.0.lock();
         for (owner, amount, grant) in std::mem::take(&mut ledger.waiting) {
@@ -95,12 +95,12 @@ impl FairPool {
 }
 
 impl FairPermit {
-    /// What it holds.
+    /// The amount that this permit holds.
     pub fn amount(&self) -> usize {
         self.amount
     }
 
-    /// Changes the amount. False, without a change, if a larger one does not fit.
+    /// Changes the amount. Returns false, and changes nothing, if a larger amount does not fit.
     pub fn try_resize(&mut self, amount: usize) -> bool {
         if amount <= self.amount {
             self.force(amount);

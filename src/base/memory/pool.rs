@@ -1,12 +1,12 @@
 //! The memory for the records in fetch responses, from before they are read until they are written to the socket.
 //!
-//! A fetch of a network client never waits here ([`RecordMemory`]): records that it cannot hold are read again while
-//! they are sent. A fetch from inside the broker needs all its records at once. It reserves before it reads, reads no
-//! more than it got, and waits in the order of arrival if not even the least is free. Network clients take at most half
-//! of the pool from it, however much they hold.
+//! A fetch from a network client never waits here ([`RecordMemory`]): records that it cannot hold in memory are read
+//! again as they are sent. A fetch from inside the broker needs all its records at once. It reserves memory before it
+//! reads, reads no more than it reserved, and waits in arrival order if not even the minimum is free. However much
+//! network clients hold, they reduce the pool for internal fetches by at most half.
 //!
 //! Invariants: used + streamed = Σ reservations. Small reservations are always granted, because the number of
-//! connections bounds them. A fetch holds nothing while it waits.
+//! connections bounds them. A fetch holds no memory while it waits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 /// Larger responses gain no throughput.
 const SHARE_BYTES_MAX: usize = 8 << 20;
-/// The responses under way share this much even in a larger pool. The rest is for slow clients and large batches.
+/// In-flight responses share at most this much, even in a larger pool. The rest is for slow clients and large batches.
 const SHARED_BYTES_MAX: usize = 32 << 20;
 /// Holds a whole block of sorted batches. Smaller responses cause each block to be read from disk more than once.
 const SHARE_BYTES_EFFICIENT: usize = 256 << 10;
@@ -25,7 +25,7 @@ const SHARE_BYTES_MIN: usize = 128 << 10;
 /// Reservations up to this size never wait.
 const SMALL_BYTES: usize = 16 << 10;
 
-/// The memory for the responses to one kind of client. Cheap to clone: clones are one pool.
+/// The memory for the responses to one kind of client. Cheap to clone: clones refer to the same pool.
 #[derive(Clone)]
 pub struct ResponsePool(Arc<Mutex<PoolState>>);
 
@@ -33,33 +33,33 @@ pub struct ResponsePool(Arc<Mutex<PoolState>>);
 pub struct Reservation {
     pool: ResponsePool,
     bytes: usize,
-    /// It is a [`RecordMemory`].
+    /// True if this reservation belongs to a [`RecordMemory`].
     is_streamed: bool,
 }
 
-/// The memory of records that can be read again. It is granted at once or not at all.
+/// The memory for records that can be read again. It is granted immediately or not at all.
 pub struct RecordMemory(Reservation);
 
 #[derive(Default)]
 struct PoolState {
     size: usize,
     used: usize,
-    /// What network clients hold. It is not part of `used`.
+    /// The bytes that network clients hold. They are not included in `used`.
     streamed: usize,
-    /// Reservations of more than zero bytes.
+    /// The number of non-empty reservations.
     holders: usize,
-    /// The size of a batch that has lately exceeded its reservation. It fades with each reservation.
+    /// The size of a batch that recently exceeded its reservation. It decays with each reservation.
     large_batch_bytes: usize,
     /// At most one entry for each fetch in progress.
     waiting: VecDeque<(Wish, oneshot::Sender<Reservation>)>,
 }
 
-/// What a fetch asks of the pool: `needed ≤ most`.
+/// The amounts that a fetch requests from the pool: `needed ≤ most`.
 #[derive(Clone, Copy)]
 struct Wish {
-    /// It waits until this much is free.
+    /// The fetch waits until this much is free.
     needed: usize,
-    /// It gets this much even above its share, if that leaves as much to others.
+    /// The fetch gets this much even above its share, provided that as much is left for others.
     preferred: usize,
     most: usize,
 }
@@ -70,9 +70,9 @@ impl ResponsePool {
         ResponsePool(Arc::new(Mutex::new(PoolState { size, ..PoolState::default() })))
     }
 
-    /// Reads for a fetch with these `min_bytes` and `max_bytes`, once there is memory for it. `read` is given the most
-    /// bytes to read, and returns what it read with its size. It may exceed that by reading one large batch, and is
-    /// then called again if there is no room. `readable_bytes` is asked only while memory is short.
+    /// Reads for a fetch with these `min_bytes` and `max_bytes`, once memory is available. `read` receives the byte
+    /// limit, and returns what it read and its size. It may exceed the limit by reading one large batch, and is then
+    /// called again if the pool cannot hold the excess. `readable_bytes` is called only while memory is low.
     pub async fn read<T, F: Future<Output = (T, usize)>>(
         &self,
         (bytes_min, bytes_max): (usize, usize),
@@ -94,7 +94,7 @@ impl ResponsePool {
         }
     }
 
-    /// Reserves the share of a fetch with these `min_bytes` and `max_bytes`, if that takes no waiting.
+    /// Reserves the share of a fetch with these `min_bytes` and `max_bytes`, if that is possible without waiting.
     fn try_reserve(&self, bytes_min: usize, bytes_max: usize) -> Option<Reservation> {
         let bytes = self.0.lock().take_in_turn(Wish::of(0, bytes_min, bytes_max))?;
         Some(Reservation { pool: self.clone(), bytes, is_streamed: false })
@@ -121,7 +121,7 @@ impl ResponsePool {
         state.used + state.streamed
     }
 
-    /// Fetches that wait.
+    /// The number of waiting fetches.
     pub fn waiting(&self) -> usize {
         self.0.lock().waiting.len()
     }
@@ -130,13 +130,13 @@ impl ResponsePool {
         self.0.lock().size = size;
     }
 
-    /// Serves waiting fetches while there is room. A reservation is handed over, so one that is polled late holds up no
-    /// other.
+    /// Serves waiting fetches while memory is available. Each is handed its reservation directly, so a fetch that is
+    /// polled late does not delay the others.
     fn serve_waiting(&self) {
         loop {
             let Some((bytes, grant)) = self.0.lock().take_for_next() else { return };
             if let Err(mut unwanted) = grant.send(Reservation { pool: self.clone(), bytes, is_streamed: false }) {
-                // Its destructor would recurse, once for each fetch that has gone.
+                // Its destructor would recurse, once for each cancelled fetch.
                 self.0.lock().change(std::mem::take(&mut unwanted.bytes), 0);
             }
         }
@@ -149,14 +149,14 @@ impl Reservation {
         self.bytes
     }
 
-    /// Changes the reservation to the `bytes` that were read, which a large first batch may have made more. False if
-    /// there is no room for those: the fetch must then drop them and wait for that many.
+    /// Resizes the reservation to the `bytes` actually read, which a large first batch may have increased. Returns
+    /// false if they do not fit: the fetch must then drop them and wait for that amount.
     fn try_settle(&mut self, bytes: usize) -> bool {
         if bytes > self.bytes.max(SMALL_BYTES) {
             let mut state = self.pool.0.lock();
             state.large_batch_bytes = bytes.min(state.size / 8).min(SHARE_BYTES_MAX);
-            // Fetches that wait keep the pool full, so a quarter more is allowed: it saves most second reads. It must
-            // not starve a fetch that waits for a large batch.
+            // Waiting fetches keep the pool full, so overcommitting by a quarter is allowed, which avoids most second
+            // reads. This must not starve a fetch that is waiting for a large batch.
             let is_fair = state.waiting.front().is_none_or(|(spec, _)| spec.needed <= state.size / 4);
             let others = state.used - self.bytes;
             if others > 0 && !(is_fair && others + bytes <= state.size + state.size / 4) {
@@ -167,7 +167,7 @@ impl Reservation {
         true
     }
 
-    /// Changes the reservation to `bytes`, with or without room for them.
+    /// Resizes the reservation to `bytes`, whether or not they fit.
     pub fn settle(&mut self, bytes: usize) {
         if bytes == self.bytes {
             return;
@@ -194,13 +194,13 @@ impl Drop for Reservation {
 }
 
 impl RecordMemory {
-    /// Holds nothing yet.
+    /// Creates an empty reservation.
     pub fn new(pool: &ResponsePool) -> RecordMemory {
         RecordMemory(Reservation { pool: pool.clone(), bytes: 0, is_streamed: true })
     }
 
-    /// What responses that wait for their clients may still take. They get half of the pool. The other half is for
-    /// records that are being sent, and for fetches from inside the broker.
+    /// The bytes still available to responses that are waiting for their clients. They get half of the pool. The other
+    /// half is for records that are being sent, and for fetches from inside the broker.
     pub fn available_bytes(&self) -> usize {
         let state = self.0.pool.0.lock();
         (state.size / 2).saturating_sub(state.streamed)
@@ -223,7 +223,7 @@ impl RecordMemory {
         self.0.settle(bytes);
     }
 
-    /// True if holders should give up what they can.
+    /// True if the pool is overcommitted, so holders should release what they can.
     pub fn is_short(&self) -> bool {
         let state = self.0.pool.0.lock();
         state.used + state.streamed > state.size
@@ -259,12 +259,14 @@ impl PoolState {
         let free = size.saturating_sub(self.used);
         // A reservation that is too small for the first batch costs a second read.
         let needed = spec.needed.max(self.large_batch_bytes.min(spec.most));
-        // A batch that is larger than the pool cannot wait for it to be empty: small reservations never pause.
+        // A batch that is larger than the pool cannot wait for the pool to be empty, because small reservations keep
+        // being granted.
         if spec.most > SMALL_BYTES && free < needed.min(size / 4 * 3) {
             return None;
         }
         let share = (self.size / 2).min(SHARED_BYTES_MAX) / (self.holders + self.waiting.len() + 1);
-        // Not from the last eighth, because a stalled client holds on to a share that its socket cannot buffer.
+        // Do not round up from the last eighth of the pool, because a stalled client holds on to a share that its
+        // socket cannot buffer.
         let share = if free > self.size / 8 { share.max(SHARE_BYTES_EFFICIENT) } else { share };
         let bytes = share.min(SHARE_BYTES_MAX).max(spec.preferred).min(free / 2).clamp(needed, spec.most);
         self.large_batch_bytes -= self.large_batch_bytes.div_ceil(256);

@@ -1,8 +1,8 @@
 //! How the memory limit is divided among its uses. Pure.
 //!
-//! The program and each data directory need a fixed amount. An eighth of the rest is left to the allocator, which
-//! returns freed pages late. Each use gets its weight of the remainder, but no more than it has a use for, and
-//! sorting also gets half of what is then left. A setting takes the place of a weight, and may take up to half of the
+//! The process and each data directory need a fixed amount. An eighth of the rest is left to the allocator, which is
+//! slow to return freed pages. Each use gets a weighted share of the remainder, up to the most that it can use, and
+//! sorting also gets half of what is then left. An explicit setting replaces a weight, and may take up to half of the
 //! other shares.
 //!
 //! Invariant: fixed amounts + Σ shares ≤ limit, unless the fixed amounts are above three quarters of the limit.
@@ -21,7 +21,7 @@ const THREADS_MIN: usize = 16;
 /// The runtime has 512 blocking threads; the others are for priority work and for its own, such as DNS lookups.
 const THREADS_MAX: usize = 384;
 
-/// The settings that bear on the shares; `None` for those that the operator has not set.
+/// The settings that affect the shares; `None` for those that the operator has not set.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct MemorySettings {
     /// The number of `log.dirs`.
@@ -41,7 +41,7 @@ pub struct MemorySettings {
 pub struct MemoryShares {
     /// The limit of the whole process.
     pub limit_bytes: usize,
-    /// Requests in progress. Fetches and requests to controllers have a third as much again.
+    /// Requests in progress. Fetches and requests to controllers get an additional third of this amount.
     pub request_bytes: usize,
     /// Writes that wait for the disk, for each data directory.
     pub write_queue_bytes: usize,
@@ -49,7 +49,7 @@ pub struct MemoryShares {
     pub consumer_response_bytes: usize,
     /// Records in responses to followers.
     pub follower_response_bytes: usize,
-    /// The responses that all replica fetchers of this broker ask for at a time.
+    /// The total size of the responses that this broker's replica fetchers request at a time.
     pub replica_fetcher_bytes: usize,
     /// The tail cache of each data directory.
     pub tail_cache_bytes: usize,
@@ -63,13 +63,13 @@ pub struct MemoryShares {
     pub blocking_threads: usize,
 }
 
-/// What one use asks for.
+/// The memory that one use requests.
 #[derive(Clone, Copy)]
 struct Claim {
     weight: usize,
     /// More than this is of no use.
     bytes_max: usize,
-    /// What a setting asks for instead.
+    /// The amount that a setting specifies instead of the weight.
     set_bytes: Option<usize>,
 }
 
@@ -90,7 +90,7 @@ impl MemoryShares {
             claim(2, 256 * MIB, None),
             claim(3, directories * 64 * MIB, of_all(settings.tail_cache_bytes)),
             claim(4, directories * 64 * MIB, None),
-            // The setting can be raised while the broker runs, so the share does not end at its default.
+            // The setting can be raised while the broker runs, so the share is not capped at its default.
             claim(2, usize::MAX, settings.compaction_bytes.filter(|bytes| *bytes > available / 14)),
             claim(3, THREADS_MAX * THREAD_BYTES, None),
         ];
@@ -114,7 +114,7 @@ impl MemoryShares {
     }
 }
 
-/// The batches that each data directory may hold until they are sorted. It is no field, because
+/// The bytes of batches that each data directory may hold until they are sorted. This is not a field, because
 /// [`MemoryShares`] is exported.
 pub fn sorting_bytes(shares: &MemoryShares) -> usize {
     shares.grown_cache_bytes.saturating_sub(shares.tail_cache_bytes)

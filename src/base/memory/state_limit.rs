@@ -1,13 +1,13 @@
-//! The memory that one kind of client state takes on a broker, and its limit.
+//! The memory that one kind of client state uses on a broker, and its limit.
 //!
-//! Owners of the state report every change, also beyond the limit: what is stored or replicated is never rejected. Only
-//! the requests that would create more ask for admission.
+//! Owners of the state report every change, even beyond the limit: state that is stored or replicated is never
+//! rejected. Only requests that would create more state go through admission control.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::allowance::StateAllowance;
 
-/// The use and the limit of one kind of state, in bytes.
+/// The usage and the limit of one kind of state, in bytes.
 #[derive(Default, Debug)]
 pub struct StateLimit {
     used: AtomicUsize,
@@ -28,7 +28,7 @@ impl StateLimit {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// A part of the state that was reported with `before` bytes now has `after`.
+    /// Reports that a part of the state has changed in size from `before` to `after` bytes.
     pub fn change(&self, before: usize, after: usize) {
         if before == after {
             return;

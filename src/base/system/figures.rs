@@ -1,4 +1,4 @@
-//! The figures that a system reports about memory and disks.
+//! The memory and disk statistics that the operating system reports.
 
 /// A limit on the memory of this process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,7 +15,7 @@ pub struct VolumeSpace {
     pub usable_bytes: u64,
 }
 
-/// The bytes that this process has moved from and to disks.
+/// The bytes that this process has read from and written to disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskTraffic {
     pub read_bytes: u64,

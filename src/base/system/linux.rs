@@ -1,4 +1,5 @@
-//! The form of `system` for Linux: direct I/O, huge pages, socket options, and what `/proc` and cgroups tell.
+//! The Linux implementation of `system`: direct I/O, huge pages, socket options, and statistics from `/proc` and
+//! cgroups.
 
 mod memory;
 
@@ -24,7 +25,7 @@ use super::port::{ReservedPort, bind_free_port};
 
 pub use memory::memory_limit;
 
-/// The folder with one entry for each open file of this process.
+/// The directory with one entry for each open file of this process.
 pub(super) const DESCRIPTORS: &str = "/proc/self/fd";
 /// The soft limit of open files may be as high as the hard one.
 pub(super) const OPEN_FILES_MAX: u64 = u64::MAX;
@@ -61,7 +62,7 @@ pub fn forget_cached(file: &File) -> io::Result<()> {
     Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
-/// Which of the first `bytes` of `file` are in the page cache; `None` if the kernel does not tell.
+/// Which of the first `bytes` of `file` are in the page cache; `None` if the kernel does not report it.
 pub fn cached_pages(file: &File, bytes: u64) -> Option<CachedPages> {
     CachedPages::of(file, bytes)
 }
@@ -85,7 +86,7 @@ pub fn volume_space(path: &Path) -> Option<VolumeSpace> {
     Some(VolumeSpace { total_bytes: bytes(volume.f_blocks), usable_bytes: bytes(volume.f_bavail) })
 }
 
-/// Asks for huge pages behind `memory`. They are only an optimisation, so a refusal is ignored.
+/// Requests huge pages for `memory`. They are only an optimisation, so a failure is ignored.
 pub fn advise_huge_pages(memory: &MmapMut) {
     let _ = memory.advise(memmap2::Advice::HugePage);
 }
@@ -114,7 +115,7 @@ pub fn reserve_port() -> io::Result<ReservedPort> {
     Ok(ReservedPort { port, _socket: Some(socket) })
 }
 
-/// Gives the calling thread less of a busy CPU than the others. A thread that keeps its priority works as well.
+/// Lowers the CPU priority of the calling thread. A failure is harmless: the thread works at its old priority.
 pub(crate) fn lower_thread_priority() {
     let _ = rustix::process::nice(5);
 }
@@ -137,8 +138,8 @@ pub(crate) fn disable_pacing(stream: &TcpStream) {
     let _ = SockRef::from(stream).set_tcp_congestion(b"reno");
 }
 
-/// Calls `open` with a path to the socket `path` that fits into an address: a longer one leads through a descriptor of
-/// its folder.
+/// Calls `open` with a path to the socket `path` that fits into a socket address. A path that is too long is shortened
+/// by going through a descriptor of its directory.
 pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     match (path.parent(), path.file_name()) {
         (Some(folder), Some(name)) if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX => {

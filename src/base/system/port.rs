@@ -18,7 +18,7 @@ impl ReservedPort {
     }
 }
 
-/// A socket that is bound to a free port of 127.0.0.1 and does not listen, and that port.
+/// Returns a socket that is bound to a free port of 127.0.0.1 but is not listening, together with that port.
 pub(super) fn bind_free_port() -> io::Result<(Socket, u16)> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_reuse_address(true)?;

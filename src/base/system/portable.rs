@@ -1,5 +1,5 @@
-//! The portable form of `system`: only calls that macOS and Linux both have. Where macOS lacks something, the function
-//! says what the broker does without it.
+//! The portable implementation of `system`, using only calls that both macOS and Linux have. Where macOS lacks
+//! something, the function's documentation says what the broker does without it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -16,9 +16,10 @@ use tokio::net::TcpStream;
 use super::figures::{DiskTraffic, MemoryLimit, VolumeSpace};
 use super::port::{ReservedPort, bind_free_port};
 
-/// The folder with one entry for each open file of this process.
+/// The directory with one entry for each open file of this process.
 pub(super) const DESCRIPTORS: &str = "/dev/fd";
-/// `OPEN_MAX` of macOS. Its hard limit of open files is "unlimited", which `setrlimit` may refuse as a soft limit.
+/// `OPEN_MAX` on macOS. The hard limit on open files there is "unlimited", which `setrlimit` may reject as a soft
+/// limit.
 pub(super) const OPEN_FILES_MAX: u64 = 10_240;
 
 /// No flag: each write is sent at once.
@@ -59,7 +60,7 @@ pub fn volume_space(path: &Path) -> Option<VolumeSpace> {
 /// Does nothing: the memory has pages of the usual size.
 pub fn advise_huge_pages(_memory: &MmapMut) {}
 
-/// Unknown, so a broker that was killed cannot prove that its last process has ended (docs/decisions/0017).
+/// Unknown, so a broker that was killed cannot prove that its previous process has exited (docs/decisions/0017).
 pub fn boot_id() -> Option<String> {
     None
 }
@@ -69,7 +70,7 @@ pub fn memory_limit() -> Option<MemoryLimit> {
     None
 }
 
-/// Unknown: `getrusage` tells only the peak.
+/// Unknown: `getrusage` reports only the peak.
 pub fn resident_bytes() -> Option<u64> {
     None
 }
@@ -79,8 +80,8 @@ pub fn disk_traffic() -> Option<DiskTraffic> {
     None
 }
 
-/// Finds a free port that this process was not given before. Another process may take it, because on macOS a socket
-/// that held the port would keep our own listener out, too.
+/// Finds a free port that this function has not returned before. Another process may take it, because on macOS a socket
+/// that held the port would also block our own listener.
 pub fn reserve_port() -> io::Result<ReservedPort> {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     // While these stay bound, the system has to choose other ports.
@@ -108,8 +109,8 @@ pub(crate) fn limit_unsent_bytes(_stream: &TcpStream, _bytes: u32) {}
 /// Does nothing: the congestion control cannot be selected.
 pub(crate) fn disable_pacing(_stream: &TcpStream) {}
 
-/// Calls `open` with a path to the socket `path` that fits into an address: a longer one leads through a symbolic link
-/// to its folder, which exists during the call.
+/// Calls `open` with a path to the socket `path` that fits into a socket address. A path that is too long is shortened
+/// by a symbolic link to its directory, which exists only during the call.
 pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     match (path.parent(), path.file_name()) {
         (Some(folder), Some(name)) if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX => {

@@ -1,4 +1,4 @@
-//! Roles and groups in the decisions of the authorizer, as a table.
+//! Table-driven tests of roles and groups in authorization decisions.
 
 use std::sync::Arc;
 

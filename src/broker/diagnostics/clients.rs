@@ -20,10 +20,10 @@ use ottla_base::ids::{TopicId, WallMillis};
 use ottla_security::acl::ResourceType;
 
 const CONNECTIONS_MAX: usize = 20_000;
-/// Topics of one connection, and of all together.
+/// The maximum number of topics tracked for one connection, and for all connections together.
 const TOPICS_MAX: usize = 10_000;
 const ALL_TOPICS_MAX: usize = 200_000;
-/// Groups and transactional ids of one connection.
+/// The maximum number of groups and transactional IDs tracked for one connection.
 const NAMES_MAX: usize = 4;
 
 /// The connections of one node.
@@ -32,7 +32,7 @@ pub struct ClientRegistry {
     /// The number of the last entry, and the entries by their numbers.
     entries: Mutex<(u64, BTreeMap<u64, Arc<ClientEntry>>)>,
     topics: AtomicUsize,
-    /// A topic has found no room since deleted topics were last forgotten.
+    /// True if a topic did not fit since deleted topics were last removed.
     lacks_room: AtomicBool,
     /// Open connections that have no entry.
     unlisted: AtomicUsize,
@@ -41,7 +41,7 @@ pub struct ClientRegistry {
 /// What is known of a client at its first request.
 pub struct ClientIdentity {
     pub principal: Arc<Principal>,
-    /// Cut, as the two below are.
+    /// Truncated, like the two fields below.
     pub client_id: String,
     pub software: String,
     pub software_version: String,
@@ -60,7 +60,7 @@ pub struct ClientEntry {
 pub struct ClientActivity {
     pub requests: u64,
     pub last_request: Option<Instant>,
-    /// Keys of APIs, with versions; only those that are served.
+    /// The API keys and versions used, limited to those that the broker serves.
     pub apis: BTreeSet<(i16, i16)>,
     pub written_bytes: u64,
     pub read_bytes: u64,
@@ -78,7 +78,7 @@ pub struct TopicTraffic {
     pub is_read: bool,
 }
 
-/// The place of a connection in the registry.
+/// A connection's handle to its entry in the registry.
 pub struct RegisteredClient {
     registry: Arc<ClientRegistry>,
     /// `None` if the registry was full.
@@ -108,7 +108,7 @@ impl ClientRegistry {
         self.unlisted.load(Ordering::Relaxed) > 0
     }
 
-    /// If a topic has found no room, forgets those that were deleted: a connection may outlive any number of them.
+    /// If a topic did not fit, removes the topics that were deleted: a connection may outlive any number of them.
     pub fn forget_deleted_topics(&self, exists: impl Fn(TopicId) -> bool) {
         if !self.lacks_room.swap(false, Ordering::Relaxed) {
             return;
@@ -123,12 +123,13 @@ impl ClientRegistry {
 }
 
 impl ClientEntry {
-    /// True if the client has used a topic for which there was no room.
+    /// True if the client has used a topic that did not fit into the registry.
     pub fn has_more_topics(&self) -> bool {
         self.activity.lock().has_more_topics
     }
 
-    /// A copy of what the client has done. With a topic, it has only that one, and is `None` without it.
+    /// A copy of the client's activity. If a topic is given, the copy includes only that topic, and is `None` if the
+    /// client has not used it.
     pub fn activity(&self, topic: Option<TopicId>) -> Option<ClientActivity> {
         let activity = self.activity.lock();
         let Some(id) = topic else { return Some(activity.clone()) };
@@ -151,7 +152,7 @@ impl RegisteredClient {
         activity.apis.insert((api_key, version));
     }
 
-    /// Notes batches that were appended.
+    /// Records batches that were appended.
     pub fn wrote(&self, topic: TopicId, bytes: usize, at: Instant) {
         let mut activity = self.entry.activity.lock();
         activity.written_bytes += bytes as u64;
@@ -161,7 +162,7 @@ impl RegisteredClient {
         }
     }
 
-    /// Notes topics that the client fetches, and may.
+    /// Records topics that the client fetches and is authorized to read.
     pub fn reads(&self, topics: impl Iterator<Item = TopicId>) {
         let mut activity = self.entry.activity.lock();
         let mut last = None;
@@ -172,7 +173,7 @@ impl RegisteredClient {
         }
     }
 
-    /// Notes batches that were sent to the client.
+    /// Records batches that were sent to the client.
     pub fn received(&self, bytes: usize) {
         self.entry.activity.lock().read_bytes += bytes as u64;
     }
@@ -182,7 +183,7 @@ impl RegisteredClient {
         activity.throttled_ms = activity.throttled_ms.saturating_add(wait_ms);
     }
 
-    /// Notes a group or a transactional id that the client uses, and may.
+    /// Records a group or a transactional ID that the client uses and is authorized to use.
     pub fn uses(&self, resource_type: ResourceType, name: &str) {
         let names = &mut self.entry.activity.lock().names;
         let is_known = names.iter().any(|(known_type, known)| *known_type == resource_type && **known == *name);
@@ -217,7 +218,7 @@ impl RegisteredClient {
 
 impl Drop for RegisteredClient {
     fn drop(&mut self) {
-        // They are taken out, so that a walk which still has the entry does not count them again.
+        // Take the topics out, so that a scan that still holds the entry does not count them again.
         let topics = std::mem::take(&mut self.entry.activity.lock().topics);
         self.registry.topics.fetch_sub(topics.len(), Ordering::Relaxed);
         match self.number {

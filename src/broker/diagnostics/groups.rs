@@ -33,24 +33,26 @@ use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
 use ottla_metadata::{ClusterImage, Metadata};
 
-/// For each of the three steps of a question: the shards, the share coordinators, the leaders.
+/// The timeout for each of the three steps of a query: the shards, the share coordinators and the leaders.
 const STEP_TIMEOUT: Duration = Duration::from_millis(900);
-/// A scrape waits less for the share coordinators and the leaders.
+/// The shorter timeout that a metrics scrape uses for the share coordinators and the leaders.
 const SCRAPE_TIMEOUT: Duration = Duration::from_millis(250);
-/// Of one question to a leader. With the longest names of topics it still fits the limit of questions.
+/// The maximum number of positions in one request to a leader. Even with the longest topic names, it fits the size
+/// limit of admin requests.
 const POSITIONS_MAX: usize = 10_000;
 const TOPICS_NAMED_MAX: usize = 20;
 const PARTITIONS_SHOWN_MAX: usize = 20_000;
-/// The groups and offsets that are measured at a time, in whole shards. Each takes about 500 bytes meanwhile.
+/// The number of groups and offsets that are measured at a time, in whole shards. Each takes about 500 bytes during the
+/// measurement.
 const BATCH_ENTRIES: usize = 25_000;
 const SHARE_PACES_MAX: usize = 100_000;
-/// Long enough for a scrape every minute. After a longer gap, the pace would be overestimated too much.
+/// Long enough for a scrape every minute. After a longer gap, the rate would be overestimated too much.
 const SHARE_PACE_KEPT_MS: i64 = 90_000;
 
-/// True for the names of groups or topics that an answer may show.
+/// Returns true for the group or topic names that a response may include.
 pub type NameFilter<'a> = &'a (dyn Fn(&str) -> bool + Send + Sync);
 
-/// Answers the questions about groups.
+/// Serves admin requests about groups.
 pub struct GroupLags {
     env: Env,
     node: BrokerId,
@@ -59,7 +61,8 @@ pub struct GroupLags {
     share_offsets: Arc<ShareOffsets>,
     client: KafkaClient,
     pub unread: UnreadLookups,
-    /// The finished records of share groups as requests saw them, by a hash of the group's id.
+    /// Samples of the finished record counts of share groups, taken during requests and keyed by a hash of the group
+    /// ID.
     share_paces: Mutex<BTreeMap<(u64, TopicIdPartition), OffsetPace>>,
     history: Mutex<LagHistory>,
     is_keeping_history: AtomicBool,
@@ -76,7 +79,7 @@ pub struct GroupTopicLag {
     pub stalled: Vec<PartitionIndex>,
 }
 
-/// A group with what is known of each partition that it has an offset of.
+/// A group with the measurements for each partition in which it has an offset.
 struct MeasuredGroup {
     standing: GroupStanding,
     partitions: Vec<MeasuredPartition>,
@@ -86,12 +89,12 @@ struct MeasuredGroup {
 
 struct MeasuredPartition {
     at: PacedOffset,
-    /// Of a share group, the records that it is not done with.
+    /// For a share group, the number of records that it has not finished.
     undone: Option<i64>,
     unread: Option<UnreadRecords>,
 }
 
-/// How long one request waits for other brokers. One that was late is not asked about the remaining groups.
+/// How long one request waits for other brokers. A broker that timed out is not queried for the remaining groups.
 struct LagWaits {
     timeout: Duration,
     late_leaders: BTreeSet<BrokerId>,
@@ -120,8 +123,8 @@ impl GroupLags {
         }
     }
 
-    /// A page of the groups that `groups` lets pass, as if there were only the `topics`. If the inquiry names a topic,
-    /// the groups that do not read it cost next to nothing.
+    /// A page of the groups that the filter `groups` accepts, considering only the `topics`. If the request names a
+    /// topic, the groups that do not read it cost almost nothing.
     pub async fn page(&self, request: &GroupPageRequest, groups: NameFilter<'_>, topics: NameFilter<'_>) -> GroupPage {
         let only = request.topic.as_deref();
         let requested = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
@@ -140,7 +143,8 @@ impl GroupLags {
         page
     }
 
-    /// As many groups as fit one response, in the same way. With `only`, they are those that read this topic.
+    /// As many groups as fit into one response, filtered in the same way. With `only`, returns just the groups that
+    /// read this topic.
     pub async fn overviews(
         &self,
         groups: NameFilter<'_>,
@@ -151,7 +155,7 @@ impl GroupLags {
         self.page(&request, groups, topics).await.into()
     }
 
-    /// One group, as if there were only the `topics`; `None` if there is no such group.
+    /// The diagnostics of one group, considering only the `topics`; `None` if there is no such group.
     pub async fn inspect(&self, group: &str, topics: NameFilter<'_>) -> Result<Option<GroupDetails>, ErrorCode> {
         let standings = self.groups.send(group, ReadGroupStandings::Of(group.into())).await?;
         let measured = self.measure(standings, topics, &mut LagWaits::new(STEP_TIMEOUT)).await.pop();
@@ -310,7 +314,7 @@ impl GroupLags {
         let now = self.env.wall_ms();
         listed.group.hash(&mut hasher);
         for (shared, (progress, finished)) in shared.iter().zip(progress).filter(|(_, (it, _))| it.start >= 0) {
-            // One long job holds the start offset, while the group goes on finishing others.
+            // One long job holds back the start offset, while the group keeps finishing others.
             let finished = progress.start.saturating_add(finished);
             let key = (hasher.finish(), shared.id);
             let mut pace = paces.get(&key).copied().unwrap_or(OffsetPace::new(now, finished));
@@ -370,7 +374,7 @@ pub async fn topic_lags(lags: &GroupLags) -> Vec<GroupTopicLag> {
     found
 }
 
-/// Samples the lag of this broker's groups for ever. Returns at once if another call is doing that.
+/// Samples the lag of this broker's groups forever. Returns immediately if another call is already doing so.
 pub async fn keep_lag_history(lags: &GroupLags) {
     if lags.is_keeping_history.swap(true, Ordering::Relaxed) {
         return;
@@ -381,7 +385,7 @@ pub async fn keep_lag_history(lags: &GroupLags) {
     }
 }
 
-/// The lag of a group over the last hour, as if there were only the `topics`.
+/// The lag of a group over the last hour, considering only the `topics`.
 pub fn lag_history(lags: &GroupLags, group: &str, topics: NameFilter<'_>) -> Vec<(WallMillis, i64)> {
     let mut history = lags.history.lock();
     history.request(group, lags.env.wall_ms());

@@ -1,4 +1,4 @@
-//! A group's lag, from its offsets and from what the leaders say lies behind them. Pure.
+//! Computes a group's lag from its offsets and from what the leaders report about the records after them. Pure.
 //!
 //! Invariant: a sum is known only if all of its parts are.
 
@@ -6,21 +6,22 @@ use ottla_admin::groups::{GroupLag, LagTrend, UnreadRecords};
 use ottla_base::ids::Offset;
 use ottla_coordinator::group::OffsetPace;
 
-/// Paces that differ by less than this share of the faster one are the same.
+/// Rates that differ by less than this fraction of the faster one are considered equal.
 const STEADY_SHARE: f64 = 0.1;
-/// A lag of less than this comes and goes between two commits.
+/// A lag below this is normal fluctuation between two commits.
 const USUAL_LAG_MS: i64 = 15_000;
 
-/// The lag in one partition or in several, with the paces that its trend follows from.
+/// The lag in one or more partitions, with the rates from which its trend is derived.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct PacedLag {
     pub(super) lag: GroupLag,
-    /// Offsets read and offsets written in a second, where there is a lag.
+    /// The offsets read and written per second, where there is a lag.
     paces: Option<(f64, f64)>,
 }
 
 impl PacedLag {
-    /// The lag in a partition. `undone` is the count of a share group, which finishes records out of their order.
+    /// The lag in a partition. `undone` is the number of unfinished records of a share group, which finishes records
+    /// out of order.
     pub(super) fn new(offset: Offset, read: Option<f64>, undone: Option<i64>, unread: &UnreadRecords) -> PacedLag {
         let lost = unread.start.saturating_sub(offset).max(0);
         let behind = unread.end.saturating_sub(offset.max(unread.start)).max(0);
@@ -31,7 +32,7 @@ impl PacedLag {
         }
         let deletion_ms = unread.too_old_in_ms.into_iter().chain(unread.too_much_in_ms).min();
         let lag = GroupLag {
-            // One offset that has not been looked at yet may well be a marker.
+            // A single offset that has not been read yet may well be a transaction marker.
             offsets: Some(behind).filter(|behind| unread.has_record || *behind > 1),
             time_ms: unread.age_ms,
             deletion_ms,
@@ -42,7 +43,7 @@ impl PacedLag {
         PacedLag { lag, paces: read.zip(unread.written_per_second) }.with_trend()
     }
 
-    /// The lag in all of these partitions; nothing is known of it if there are none.
+    /// The total lag in these partitions; unknown if there are none.
     pub(super) fn sum(parts: &[PacedLag]) -> GroupLag {
         let Some(sum) = parts.iter().copied().reduce(PacedLag::plus) else { return GroupLag::default() };
         let has = |trend| parts.iter().any(|part| part.lag.trend == trend);

@@ -47,7 +47,7 @@ impl LagHistory {
         samples.filter_map(|(at_ms, lags)| Some((*at_ms, sum(lags)?))).collect()
     }
 
-    /// Has the group sampled for the next hour, even if it has no members.
+    /// Requests that the group be sampled for the next hour, even if it has no members.
     pub(super) fn request(&mut self, group: &str, now: WallMillis) {
         self.requested.insert(group.into(), now);
         if self.requested.len() > REQUESTED_MAX
@@ -68,8 +68,8 @@ impl LagHistory {
         self.requested.contains_key(group) || self.groups.get(group).is_some_and(|it| now - it.active_ms < KEPT_MS)
     }
 
-    /// Adds one sample for each of these groups, which come with their number of members. Other groups keep
-    /// their samples while there is room, because their shard may only have been slow.
+    /// Adds one sample for each of these groups, which are given with their member counts. Other groups keep their
+    /// samples while there is space, because their shard may only have been slow.
     pub(super) fn add(&mut self, now: WallMillis, mut sampled: Vec<(GroupId, usize, TopicLags)>) {
         sampled.sort_by_key(|(id, ..)| Reverse((self.requested.get(id).copied(), self.groups.contains_key(id))));
         let mut earlier = std::mem::take(&mut self.groups);

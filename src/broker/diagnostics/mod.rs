@@ -1,6 +1,6 @@
-//! What this broker remembers in order to answer the questions of [`ottla_admin`].
+//! The diagnostics that this broker keeps in order to serve the admin requests of [`ottla_admin`].
 //!
-//! Invariant: every table is in memory, is bounded in entries and in bytes, and starts empty with the process.
+//! Invariant: every table is in memory, is bounded in entries and in bytes, and is empty at process startup.
 
 pub mod clients;
 pub mod groups;

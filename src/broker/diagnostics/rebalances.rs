@@ -1,4 +1,4 @@
-//! A coordinator's entry of a rebalance, as the answer to a question has it. Pure.
+//! Converts a coordinator's record of a rebalance into its form in an admin response. Pure.
 
 use ottla_admin::groups::{Rebalance, RebalanceMember};
 use ottla_base::phrases::counted;

@@ -1,10 +1,11 @@
-//! The table of the requests that this node has refused.
+//! The table of refusals: the requests that this node has rejected.
 //!
-//! A repeated refusal costs a hash and a count; its explanation is written again at most ten times a second. A full
-//! table takes its rows from the principal that has most, there from the host that has most, and there from the client
-//! id that has most, so that a flood pushes out its own rows.
+//! A repeated refusal costs only a hash and a counter increment; its explanation is rebuilt at most ten times a second.
+//! A full table evicts rows from the principal with the most rows, then within that from the host and the client ID
+//! with the most, so that a flood evicts its own rows.
 //!
-//! Invariants: at most `ROWS_MAX` rows, whose texts are cut. No explanation is written under the lock.
+//! Invariants: there are at most `ROWS_MAX` rows, and their strings are truncated. No explanation is built under the
+//! lock.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -23,12 +24,12 @@ use ottla_base::ids::WallMillis;
 use ottla_security::acl::{Requirement, ResourceType};
 
 const ROWS_MAX: usize = 1000;
-/// What stays of a full table. The room that this leaves pays for the choice.
+/// The rows that are kept when the table is full. The freed space amortizes the cost of choosing them.
 const ROWS_KEPT: usize = 875;
 const REASON_BYTES_MAX: usize = 1000;
 const EXPLANATION_LIFE_MS: i64 = 100;
 
-/// The name in the place of an API, for what is refused before a request.
+/// The placeholder API name for rejections that happen before any request.
 pub const NO_API: &str = "Connection";
 
 /// The refusals of one node.
@@ -38,10 +39,10 @@ pub struct Refusals {
     table: Mutex<RefusalTable>,
 }
 
-/// Who was refused what.
+/// Identifies a refusal: the client, the request and the error.
 #[derive(Clone, Copy)]
 pub struct RefusalKey<'a> {
-    /// `None` before the login.
+    /// `None` before authentication.
     pub principal: Option<&'a Principal>,
     pub client_id: &'a str,
     pub host: IpAddr,
@@ -50,15 +51,15 @@ pub struct RefusalKey<'a> {
     pub error: &'static str,
 }
 
-/// Why a request was refused, and what helps.
+/// Why a request was rejected, and how to fix that.
 #[derive(Default)]
 pub struct RefusalGrounds {
     /// Without a final full stop.
     pub reason: String,
     pub remedies: Vec<RefusalRemedy>,
-    /// What the authorizer denied, and on which name: it can be asked again.
+    /// What the authorizer denied, and on which resource name, so that the check can be repeated.
     pub denied: Option<(Requester, Requirement, String)>,
-    /// True if the client named the topic by its id, and so need not know its name.
+    /// True if the client specified the topic by ID, and so may not know its name.
     pub is_by_id: bool,
 }
 
@@ -77,7 +78,7 @@ struct RefusalTable {
     left_out: u64,
 }
 
-/// A key with its texts hashed, so that a row is found without an allocation.
+/// A key with its strings hashed, so that a row can be found without allocating.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct RefusalPlace {
     principal: u64,
@@ -97,8 +98,8 @@ impl Refusals {
         Refusals { env: env.clone(), since_ms: env.wall_ms(), table: Mutex::default() }
     }
 
-    /// Counts a refusal. `explain` is called if its row is new or old enough, and `limit` admits it: one request can
-    /// name thousands of topics.
+    /// Counts a refusal. `explain` is called only if the row is new or its explanation is stale, and `limit` allows it,
+    /// because one request can name thousands of topics.
     pub fn note(&self, key: RefusalKey<'_>, limit: Option<&AuditLimit>, explain: impl FnOnce() -> RefusalGrounds) {
         let place = RefusalPlace::of(&key);
         let now_ms = self.env.wall_ms();
@@ -136,7 +137,7 @@ impl Refusals {
         self.note(key, None, || reason().into());
     }
 
-    /// The topic that the client of `key` has named and was last denied.
+    /// The most recently denied topic that the client of `key` requested by name.
     pub fn denied_topic(&self, key: &RefusalKey<'_>) -> Option<String> {
         let place = RefusalPlace::of(key);
         let table = self.table.lock();
@@ -154,7 +155,7 @@ impl Refusals {
         rows.map(|(_, row)| row.clone()).collect()
     }
 
-    /// The refusals that are in no row.
+    /// The number of refusals that no row accounts for.
     pub fn left_out(&self) -> u64 {
         self.table.lock().left_out
     }
@@ -191,7 +192,7 @@ impl KeptRefusal {
 }
 
 impl RefusalTable {
-    /// Keeps the rows that come first if client ids, then hosts, then principals take turns, the newest row first.
+    /// Chooses the rows to keep round-robin across client IDs, then hosts, then principals, newest row first.
     fn shrink(&mut self) {
         let mut turns: Vec<_> =
             self.rows.iter().map(|(place, row)| (0, Reverse(row.refused.last_ms), *place)).collect();

@@ -1,16 +1,17 @@
-//! The sentence that explains a denial by ACLs, and the commands that end it. Pure.
+//! The explanation of an ACL denial, and the commands that resolve it. Pure.
 //!
-//! A client without any ACL first fails where it asks for a route, so the advice is for what it wants to do next.
+//! A client without any ACL first fails when it looks up a leader or a coordinator, so the advice covers what it
+//! intends to do next.
 //!
-//! Invariant: a command does no more than its purpose says, whatever names the client has chosen. Where that is not
-//! certain, there is none.
+//! Invariant: a command does no more than its stated purpose, whatever names the client has chosen. If that is not
+//! certain, no command is suggested.
 
 use crate::authorizer::Requester;
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::phrases::shell_word;
 use ottla_security::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-/// The longest name that is kept whole; above that of a topic.
+/// The longest name that is not truncated. It exceeds the maximum length of a topic name.
 pub const NAME_BYTES_MAX: usize = 256;
 /// With more denying ACLs than this, no command is given.
 const DENIALS_MAX: usize = 3;
@@ -22,9 +23,9 @@ pub struct AclDenial<'a> {
     pub operation: Operation,
     pub resource_type: ResourceType,
     pub name: &'a str,
-    /// The ACLs that are about the requester and hold for an operation on this resource.
+    /// The ACLs that match the requester and apply to an operation on this resource.
     pub matching: &'a dyn Fn(Operation) -> Vec<Acl>,
-    /// With `allow.everyone.if.no.acl.found`: the number of all ACLs about this resource.
+    /// With `allow.everyone.if.no.acl.found`: the total number of ACLs on this resource.
     pub closing_acls: Option<usize>,
 }
 
@@ -65,7 +66,7 @@ impl AclDenial<'_> {
             return None;
         }
         let mut commands = denials.iter().map(removal).collect::<Option<Vec<_>>>()?;
-        // An ACL that allows would close an open resource to all other clients.
+        // Adding an allow ACL to a resource without ACLs would lock out all other clients.
         let opens = self.closing_acls == Some(denials.len());
         if !opens && !(self.matching)(wanted).iter().any(|acl| acl.rule.permission == Permission::Allow) {
             commands.push(self.addition(wanted)?);
@@ -73,7 +74,7 @@ impl AclDenial<'_> {
         (!commands.is_empty()).then(|| RefusalRemedy { purpose: purpose.into(), commands })
     }
 
-    /// What the client may have wanted. The default ids of Java's clients tell their kind.
+    /// What the client may have intended. The default client IDs of the Java clients reveal their type.
     fn intents(&self) -> Vec<(&'static str, Operation)> {
         const PRODUCE: (&str, Operation) = ("To allow producing", Operation::Write);
         const CONSUME: (&str, Operation) = ("To allow consuming", Operation::Read);
@@ -105,7 +106,7 @@ impl AclDenial<'_> {
     }
 
     fn addition(&self, operation: Operation) -> Option<String> {
-        // In an ACL these names would stand for all.
+        // In an ACL, these names would be wildcards.
         if self.name == WILDCARD || *self.requester.principal.name == *WILDCARD {
             return None;
         }
@@ -115,7 +116,7 @@ impl AclDenial<'_> {
     }
 }
 
-/// A flag with a value that a client has chosen; `None` if a shell or the command might not pass it on as it is.
+/// A flag with a client-chosen value; `None` if a shell or the command might not pass the value on unchanged.
 pub fn flag(name: &str, value: &str) -> Option<String> {
     let is_safe = (1..=NAME_BYTES_MAX).contains(&value.len()) && value.trim() == value && !value.contains('\0');
     is_safe.then(|| format!("{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, shell_word(value)))

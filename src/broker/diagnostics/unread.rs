@@ -1,8 +1,8 @@
-//! What the logs that this broker leads hold from a group's offset on: the age of the first record, the pace at which
-//! producers write, and the time until retention may delete the record.
+//! Describes the records from a group's offset onwards, in the logs that this broker leads: the age of the first
+//! record, the produce rate, and the time until retention may delete the record.
 //!
-//! Invariants: logs are read only for a question, and within its `ReadAllowance`. What was read is remembered, so the
-//! next question goes on where this one stopped. What is not known yet is left out of the answer.
+//! Invariants: logs are read only for a query, and within its `ReadAllowance`. Results are cached, so the next query
+//! continues where this one stopped. Values that are not known yet are omitted from the response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,24 +19,24 @@ use ottla_coordinator::group::OffsetPace;
 use ottla_partitions::{Isolation, LogOffsets, OffsetReader, Partition, Partitions, ReadRequest};
 use ottla_records::{BatchHeader, Codec};
 
-/// Entries of each of the two tables, of about 100 bytes each.
+/// The maximum number of entries in each of the two tables. An entry takes about 100 bytes.
 const ENTRIES_MAX: usize = 100_000;
-/// Compaction may have removed the record since.
+/// How long a result is cached. It must expire because compaction may remove the record.
 const KNOWN_FOR_MS: i64 = 5 * 60_000;
-/// A question reads this often however slow the disk is, and then goes on for as long as its time lasts.
+/// A query makes this many reads however slow the disk is, and then continues until its time is up.
 const READS_MIN: usize = 64;
 const READS_MAX: usize = 20_000;
 const READ_TIME: Duration = Duration::from_millis(50);
 const READ_TIMEOUT: Duration = Duration::from_millis(700);
 const READ_BYTES_MAX: usize = 64 << 20;
-/// One read: a run of markers, or one batch of any size.
+/// The size of one read, which returns a run of markers or one batch of any size.
 const READ_BYTES: usize = 4096;
-/// The first estimate of the producers' pace comes from the timestamps of so long a time.
+/// The first estimate of the produce rate is based on the record timestamps in a window of this length.
 const FIRST_PACE_MS: i64 = 15_000;
 /// How long an estimate waits for a bucket.
 const TIER_WAIT: Duration = Duration::from_millis(200);
 
-/// Looks into the logs that this broker leads.
+/// Inspects the logs that this broker leads.
 pub struct UnreadLookups {
     env: Env,
     partitions: Partitions,
@@ -45,9 +45,9 @@ pub struct UnreadLookups {
 
 #[derive(Default)]
 struct KnownOfLogs {
-    /// By the offset that the search began at, with the time of the search.
+    /// The first unread records and the time of each search, keyed by the offset at which the search began.
     firsts: BTreeMap<(TopicIdPartition, Offset), (FirstUnread, WallMillis)>,
-    /// The high watermarks of partitions with unread offsets, as questions saw them.
+    /// The high watermarks of partitions with unread offsets, as sampled by queries.
     ends: BTreeMap<TopicIdPartition, OffsetPace>,
 }
 
@@ -59,14 +59,14 @@ enum FirstUnread {
     NotBefore(Offset),
 }
 
-/// A led log, and the offset in it from which a group has not read.
+/// A log that this broker leads, and a group's first unread offset in it.
 struct UnreadLog {
     partition: Arc<Partition>,
     offsets: LogOffsets,
     from: Offset,
 }
 
-/// What one question has read so far.
+/// The read budget of one query, and how much of it is used.
 struct ReadAllowance {
     until: Instant,
     reads: usize,
@@ -78,7 +78,7 @@ impl UnreadLookups {
         UnreadLookups { env: env.clone(), partitions: partitions.clone(), known: Mutex::default() }
     }
 
-    /// What lies behind each position; `None` for a partition that this broker does not lead.
+    /// Describes the unread records at each position; `None` for a partition that this broker does not lead.
     pub async fn find(&self, positions: &[(TopicIdPartition, Offset)]) -> Vec<Option<UnreadRecords>> {
         let led = |(id, offset): &(TopicIdPartition, Offset)| {
             let partition = self.partitions.hosted(*id).ok()?;
@@ -87,10 +87,11 @@ impl UnreadLookups {
         };
         let logs: Vec<Option<UnreadLog>> = positions.iter().map(led).collect();
         let mut behind: Vec<&UnreadLog> = logs.iter().flatten().filter(|log| log.from < log.end()).collect();
-        // Groups that move need a read for every question, and must not always keep the same others waiting.
+        // Groups that are advancing need a read for every query, so start at a random log to avoid always starving the
+        // same others.
         let first = self.env.random_below(behind.len().max(1) as u64);
         behind.rotate_left(first as usize);
-        // A single offset may be a marker. Until it is read, its group has no lag in offsets either.
+        // A single unread offset may be a marker, so its group's offset lag is also unknown until it is read.
         behind.sort_by_key(|log| log.end() - log.from > 1);
         self.known.lock().begin(&behind, self.env.wall_ms());
         self.env.timeout(READ_TIMEOUT, self.learn(&behind)).await;
@@ -99,7 +100,7 @@ impl UnreadLookups {
         logs.iter().map(|log| log.as_ref().map(|log| known.unread(log, now))).collect()
     }
 
-    /// Reads what is not known of these logs, the first records before the paces.
+    /// Reads what is not yet known about these logs: the first unread records, and then the produce rates.
     async fn learn(&self, logs: &[&UnreadLog]) -> Option<()> {
         let mut allowance = ReadAllowance { until: self.env.now() + READ_TIME, reads: 0, bytes: 0 };
         for log in logs {
@@ -140,7 +141,8 @@ impl UnreadLookups {
         let read = log.partition.read(request).await.ok()?;
         allowance.bytes += read.bytes();
         if read.batches.is_empty() {
-            // Compaction has left nothing, unless the batches are still on their way to the disk or from the tier.
+            // Compaction has removed everything, unless the batches are still being written to disk or fetched from the
+            // tier.
             let is_all_there = log.partition.durable_end() >= log.end() && !log.partition.is_only_in_tier(from);
             return is_all_there.then_some(FirstUnread::NotBefore(log.end()));
         }
@@ -152,7 +154,8 @@ impl UnreadLookups {
         first.filter(|first| *first != FirstUnread::NotBefore(from))
     }
 
-    /// Takes the timestamps in the log for the times of writing, until questions have sampled its end.
+    /// Estimates the produce rate by treating record timestamps as write times, until queries have sampled the log's
+    /// end.
     async fn estimate_pace(&self, log: &UnreadLog) {
         let now = self.env.wall_ms();
         let isolation = Isolation::ReadUncommitted;
@@ -228,7 +231,7 @@ impl UnreadLog {
 }
 
 impl ReadAllowance {
-    /// Counts a read; `None` if the question may not read any more.
+    /// Counts a read; `None` if the query's budget is exhausted.
     fn take(&mut self, now: Instant) -> Option<()> {
         self.reads += 1;
         let has_time = self.reads <= READS_MIN || now < self.until;
@@ -236,7 +239,7 @@ impl ReadAllowance {
     }
 }
 
-/// The first record at or after `from` that is no marker; `None` if a batch cannot be read.
+/// The first record at or after `from` that is not a marker; `None` if a batch cannot be read.
 fn first_in(batches: &[Bytes], from: Offset) -> Option<FirstUnread> {
     let mut next = from;
     for batch in batches {
@@ -251,7 +254,8 @@ fn first_in(batches: &[Bytes], from: Offset) -> Option<FirstUnread> {
     Some(FirstUnread::NotBefore(next))
 }
 
-/// The time until `retention_bytes` lie behind the first unread record, if all offsets are of one size.
+/// The time until `retention_bytes` of data follow the first unread record, assuming that all offsets have the same
+/// size.
 fn too_much_in_ms(bytes: u64, (unread, all): (i64, i64), retention_bytes: i64, per_second: Option<f64>) -> Option<i64> {
     let offset_bytes = bytes as f64 / all.max(1) as f64;
     let room_bytes = retention_bytes as f64 - unread as f64 * offset_bytes;

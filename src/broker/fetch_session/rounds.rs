@@ -1,6 +1,7 @@
-//! One request of a fetch session: the rounds over its listed partitions, and what the response contains of them.
+//! One request of a fetch session: the rounds over its listed partitions, and the choice of partitions for the
+//! response.
 //!
-//! Invariant: only the newest request of a session takes its news and shortens its list.
+//! Invariant: only the newest request of a session consumes its pending changes and removes partitions from its list.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use ottla_partitions::{
     ReservedReads, new_fetch,
 };
 
-/// What the answer for a partition depends on, besides the partition. A change is news of every partition.
+/// Everything that the response for a partition depends on, besides the partition itself. If this changes, every
+/// partition is treated as changed.
 #[derive(PartialEq)]
 pub struct FetchReader {
     principal: Arc<Principal>,
@@ -40,7 +42,7 @@ impl FetchReader {
     }
 }
 
-/// What to fetch and how to answer.
+/// What to fetch and how to respond.
 pub struct FetchPlan {
     /// Id for the response; 0 if there is no session.
     pub session_id: i32,
@@ -62,7 +64,7 @@ pub fn stream_records(plan: &mut FetchPlan, verification: Duration) {
     plan.streamed = Some(verification);
 }
 
-/// As [`FetchPlan::changed`], for a streamed fetch. The indexes of `deferred` become those of the result.
+/// Like [`FetchPlan::changed`], for a streamed fetch. The indexes in `deferred` are remapped to those of the result.
 pub fn changed_streamed(
     plan: &mut FetchPlan,
     reads: Reads,
@@ -107,8 +109,8 @@ impl FetchPlan {
         FetchPlan { session_id, session, next_epoch, is_incremental, wanted, idle: Vec::new(), streamed: None }
     }
 
-    /// Reads, and as long as there is not enough, waits for news and reads again. Returns the last round. `now_ms` is
-    /// by the clock that leaders keep of their replicas. `find` authorises partitions and looks them up.
+    /// Reads, and until there is enough data, waits for changes and reads again. Returns the last round. `now_ms` uses
+    /// the clock by which leaders track their replicas. `find` authorises partitions and looks them up.
     pub async fn run(
         &mut self,
         env: &Env,
@@ -144,7 +146,7 @@ impl FetchPlan {
         }
     }
 
-    /// Adds the partitions with news to those to visit. False if a newer request of the session has arrived.
+    /// Adds the changed partitions to those to visit. False if a newer request of the session has arrived.
     fn take_changes(&mut self, session: &mut FetchSession, changes: &ChangedPartitions) -> bool {
         if session.next_epoch != self.next_epoch {
             return false;
@@ -156,14 +158,16 @@ impl FetchPlan {
         true
     }
 
-    /// What the response contains of `reads`, which come in the order of `wanted`. The session takes it for sent.
+    /// The `reads` that the response must include. `reads` are in the order of `wanted`. The session considers the
+    /// result sent.
     pub fn changed(&mut self, reads: Reads) -> Vec<(FetchKey, Result<Read, ErrorCode>)> {
         changed_streamed(self, reads, &mut DeferredReads::new())
     }
 }
 
 impl FetchSession {
-    /// The list of news for `reader`. For another reader than the last one it is new, and every partition is listed.
+    /// The change list for `reader`. If the reader differs from the last one, a new list is created and every partition
+    /// is listed.
     fn changes_for(&mut self, reader: FetchReader) -> Arc<ChangedPartitions> {
         if let Some((_, changes)) = self.news.as_ref().filter(|(last, _)| *last == reader) {
             return changes.clone();
@@ -175,7 +179,7 @@ impl FetchSession {
         changes
     }
 
-    /// Watches those of `wanted` that were found and are not watched.
+    /// Starts watching the partitions in `wanted` that were found and are not watched yet.
     fn watch(&mut self, wanted: &[(FetchKey, PartitionFetch)], found: &[FetchTarget]) {
         let Some((reader, changes)) = &self.news else { return };
         for ((key, _), (partition, _)) in wanted.iter().zip(found) {

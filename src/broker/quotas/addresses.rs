@@ -1,7 +1,7 @@
-//! Quotas for the rate of new connections from an address (KIP-612).
+//! Quotas on the rate of new connections from an address (KIP-612).
 //!
-//! Invariants: only an address with a quota is measured; at most [`ADDRESSES_MAX`] are. A host name in a quota stands
-//! for the addresses it had when the quota was set or the broker started, as in Kafka.
+//! Invariants: only addresses with a quota are tracked, and at most [`ADDRESSES_MAX`] of them. A host name in a quota
+//! stands for the addresses it had when the quota was set or the broker started, as in Kafka.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::window::{Samples, Windows};
 use ottla_metadata::{CONNECTION_CREATION_RATE, ClientQuotas, QuotaEntity};
 
-/// Most addresses that are measured at a time.
+/// The maximum number of addresses that are tracked at a time.
 const ADDRESSES_MAX: usize = 10_000;
 
 /// The quotas of addresses, in connections per second.
@@ -22,7 +22,7 @@ pub struct AddressLimits {
 }
 
 impl AddressLimits {
-    /// The quotas of the cluster, and those of host names, which must be resolved.
+    /// The cluster's quotas for addresses, and its quotas for host names, which still have to be resolved.
     pub fn of(quotas: &ClientQuotas) -> (AddressLimits, BTreeMap<String, f64>) {
         let mut limits = AddressLimits::default();
         let mut names = BTreeMap::new();
@@ -37,12 +37,12 @@ impl AddressLimits {
         (limits, names)
     }
 
-    /// Adds the quota of an address unless it has one: quotas of addresses precede those of host names.
+    /// Adds a quota for an address unless it already has one: address quotas take precedence over host name quotas.
     pub fn add(&mut self, address: IpAddr, rate: f64) {
         self.by_address.entry(address.to_canonical()).or_insert(rate);
     }
 
-    /// True without any quota.
+    /// True if no quota is set.
     pub fn is_empty(&self) -> bool {
         self.by_address.is_empty() && self.default.is_none()
     }
@@ -60,7 +60,8 @@ pub struct AddressMeters {
 }
 
 impl AddressMeters {
-    /// Records a connection; returns the milliseconds by which it is too early. Such a connection is not counted.
+    /// Records a connection, and returns the milliseconds by which it is too early for the quota. A connection that is
+    /// too early is not counted.
     pub fn connected(&self, address: IpAddr, windows: Windows, bound: f64, now_ms: u64) -> u64 {
         let mut by_address = self.by_address.lock();
         if by_address.len() >= ADDRESSES_MAX && !by_address.contains_key(&address) {

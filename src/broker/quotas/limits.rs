@@ -1,7 +1,8 @@
-//! The quota of a client, and the account on which its use is recorded (`ClientQuotaManager.DefaultQuotaCallback`).
+//! The quota of a client, and the account to which its usage is charged (`ClientQuotaManager.DefaultQuotaCallback`).
 //!
-//! The first that exists: (user, client), (user, default client), user, (default user, client), (default user, default
-//! client), default user, client, default client. Clients with the same account share its rate.
+//! The first quota that exists applies, in this order: (user, client), (user, default client), user, (default user,
+//! client), (default user, default client), default user, client, default client. Clients with the same account share
+//! its rate.
 //!
 //! Invariant: the tables are looked up and never iterated. Pure.
 
@@ -10,7 +11,7 @@ use std::sync::Arc;
 
 use ottla_metadata::{ClientQuotas, QuotaEntity, QuotaName};
 
-/// Values by name, and one for every other name.
+/// Values by name, with a default for all other names.
 #[derive(Debug)]
 struct ByName<T> {
     named: HashMap<String, T>,
@@ -51,7 +52,7 @@ pub struct QuotaLimits {
     clients: ByName<f64>,
 }
 
-/// The user, the client id or both whose use is added up; an empty name stands for all.
+/// The user, the client ID or both, by which usage is aggregated. An empty name matches all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Account {
     pub user: Arc<str>,
@@ -74,7 +75,7 @@ impl QuotaLimits {
         limits
     }
 
-    /// True without any quota.
+    /// True if no quota is set.
     pub fn is_empty(&self) -> bool {
         self.pairs.is_empty() && self.users.is_empty() && self.clients.is_empty()
     }
@@ -85,8 +86,8 @@ impl QuotaLimits {
         Account { user: part(by_user, user), client: part(by_client, client) }
     }
 
-    /// Whether the user and the client id matter. Where one sort of quota is set alone, it decides, and clients
-    /// without a quota are measured in the same way.
+    /// Whether usage is tracked by user, and whether by client ID. If only one kind of quota is set, that kind decides,
+    /// and clients without a quota are tracked in the same way.
     fn measured_by(&self, user: &str, client: &str) -> (bool, bool) {
         match (self.pairs.is_empty(), self.users.is_empty(), self.clients.is_empty()) {
             (true, true, _) => (false, true),

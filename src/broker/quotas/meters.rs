@@ -1,8 +1,8 @@
-//! The recent use of every account, for one resource.
+//! The recent usage of every account, for one resource.
 //!
-//! Invariants: finding a meter takes no lock; recording takes its own short one. At most [`METERS_MAX`] meters are
-//! held, under names of [`NAME_BYTES_MAX`] together: those unused for [`IDLE_MS`] are removed, and if that is not
-//! enough the least recently used ones.
+//! Invariants: finding a meter takes no lock; recording briefly takes the meter's own lock. At most [`METERS_MAX`]
+//! meters are held, and their names total at most [`NAME_BYTES_MAX`]. Meters unused for [`IDLE_MS`] are removed, and if
+//! that is not enough, the least recently used ones are too.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,18 +14,19 @@ use parking_lot::Mutex;
 use super::limits::Account;
 use super::window::{Samples, TokenBucket, Windows};
 
-/// Most accounts of one resource. Clients choose their client ids, and with them the number of accounts.
+/// The maximum number of accounts for one resource. Clients choose their client IDs, and so control the number of
+/// accounts.
 pub const METERS_MAX: usize = 10_000;
 /// A client id can be 32 KB long.
 const NAME_BYTES_MAX: usize = 16 << 20;
 /// How long an unused meter is kept (`ClientQuotaManager.INACTIVE_SENSOR_EXPIRATION_TIME_SECONDS`).
 const IDLE_MS: u64 = 3_600_000;
-/// The least time between two searches for idle meters.
+/// The minimum time between two sweeps for idle meters.
 const SWEEP_MS: u64 = 60_000;
 /// Throttle times are averaged over two windows of 30 seconds, as any metric of Kafka is.
 const AVERAGED: Windows = Windows { count: 2, window_ms: 30_000 };
 
-/// The recent use of one account.
+/// The recent usage of one account.
 pub struct Meter {
     used_ms: AtomicU64,
     state: Mutex<MeterState>,
@@ -41,7 +42,7 @@ struct MeterState {
 /// The values of a meter.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Reading {
-    /// Units a second.
+    /// Units per second.
     pub rate: f64,
     /// Tokens left, where the account has a bound.
     pub tokens: Option<f64>,
@@ -62,7 +63,8 @@ impl Meter {
         bound.map_or(0, |bound| state.rate.wait_ms(windows, bound, now_ms))
     }
 
-    /// Takes tokens; returns the throttle time in milliseconds if tokens are owed. With `strict` none are taken then.
+    /// Takes tokens, and returns the throttle time in milliseconds if the bucket is in debt. With `strict`, no tokens
+    /// are taken while it is in debt.
     pub fn take(&self, windows: Windows, count: f64, bound: f64, strict: bool, now_ms: u64) -> u64 {
         self.used_ms.store(now_ms, Ordering::Relaxed);
         let mut state = self.state.lock();
@@ -98,7 +100,7 @@ impl Meter {
 
 #[derive(Default)]
 struct Adding {
-    /// When idle meters were looked for.
+    /// The time of the last sweep for idle meters.
     swept_ms: u64,
     /// Bytes of all names.
     name_bytes: usize,
@@ -142,7 +144,7 @@ impl AccountMeters {
         meter
     }
 
-    /// Every account with what its meter shows, in order; `bound` knows their quotas.
+    /// Every account with its meter reading, in order. `bound` returns an account's quota.
     pub fn read(
         &self,
         windows: Windows,
@@ -165,7 +167,7 @@ fn kept(meters: &ByAccount, mut stays: impl FnMut(&Meter) -> bool) -> ByAccount 
     kept.map(|(account, meter)| (account.clone(), Arc::clone(meter))).collect()
 }
 
-/// Without the tenth of the meters that was unused for longest.
+/// Returns the meters without the least recently used tenth.
 fn roomier(meters: &ByAccount) -> ByAccount {
     let surplus = meters.len() / 10 + 1;
     let mut used_ms: Vec<u64> = meters.values().map(|meter| meter.used_ms.load(Ordering::Relaxed)).collect();

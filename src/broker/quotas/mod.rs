@@ -1,12 +1,12 @@
-//! Client quotas: the quotas in force, the use of each client, and throttle times (KIP-13, 124, 219, 546, 599, 612).
+//! Client quotas: the effective quotas, the usage of each client, and throttle times (KIP-13, 124, 219, 546, 599, 612).
 //!
 //! ```text
 //! image ──► limits by resource ──► account of a client ──► its meter ──► throttle time
 //! ```
 //!
-//! `api::throttling` throttles clients above a quota.
+//! `api::throttling` throttles clients that exceed a quota.
 //!
-//! Invariants: a resource without any quota is not measured. Quotas hold for each broker by itself.
+//! Invariants: a resource without any quota is not measured. Quotas apply to each broker separately.
 
 mod addresses;
 mod limits;
@@ -79,7 +79,7 @@ struct InForce {
     addresses: AddressLimits,
 }
 
-/// The quotas in force and the use of all clients.
+/// The effective quotas and the usage of all clients.
 pub struct Quotas {
     env: Env,
     born: Instant,
@@ -97,7 +97,7 @@ pub struct Measured {
 }
 
 impl Quotas {
-    /// No quotas yet.
+    /// Starts with no quotas.
     pub fn new(env: &Env, settings: &BrokerSettings) -> Arc<Quotas> {
         let windows = Windows::of(settings.quota_window_num, settings.quota_window_size_seconds);
         let mutation_windows =
@@ -113,7 +113,7 @@ impl Quotas {
         })
     }
 
-    /// Applies the quotas of an image; those of host names follow when the addresses are known.
+    /// Applies the quotas of an image. Quotas for host names take effect once the names are resolved.
     pub fn follow(self: &Arc<Self>, quotas: &ClientQuotas) {
         if self.in_force.load().quotas.is_same(quotas) {
             return;
@@ -139,7 +139,7 @@ impl Quotas {
         });
     }
 
-    /// Adds the addresses of a host name, unless other quotas are in force by now.
+    /// Adds the addresses of a host name, unless the quotas have changed in the meantime.
     fn add_addresses(&self, quotas: &ClientQuotas, found: &[IpAddr], rate: f64) {
         let current = self.in_force.load();
         if !current.quotas.is_same(quotas) {
@@ -168,7 +168,7 @@ impl Quotas {
         Some(Measured { meter: self.meters[resource as usize].of(&account, self.now_ms()), bound })
     }
 
-    /// The account that a client's use counts for, and its quota; `None` if it has none.
+    /// The account to which a client's usage is charged, and its quota; `None` if it has none.
     pub fn bound_of(&self, resource: Resource, user: &Arc<str>, client: &Arc<str>) -> Option<(Account, f64)> {
         let limits = &self.in_force.load().by_resource[resource as usize];
         let account = limits.account(user, client);
@@ -185,7 +185,7 @@ impl Quotas {
         }
     }
 
-    /// Takes back what was recorded.
+    /// Reverts usage that was recorded earlier.
     pub fn take_back(&self, measured: &Measured, value: f64) {
         measured.meter.record(self.windows, -value, None, self.now_ms());
     }
@@ -202,7 +202,7 @@ impl Quotas {
         measured.meter.throttled(wait_ms, self.now_ms());
     }
 
-    /// The most that a client can use at once without being throttled for certain.
+    /// The largest burst that a client can use without being certain to be throttled.
     pub fn burst(&self, measured: &Measured) -> Option<f64> {
         measured.bound.map(|bound| bound * self.windows.whole_seconds())
     }
@@ -218,7 +218,7 @@ impl Quotas {
         (wait_ms > 0).then(|| Duration::from_millis(wait_ms))
     }
 
-    /// The use of every account of a resource, in order.
+    /// The usage of every account for a resource, in order.
     pub fn readings(&self, resource: Resource) -> Vec<(Account, Reading)> {
         let in_force = self.in_force.load();
         let limits = &in_force.by_resource[resource as usize];

@@ -1,19 +1,19 @@
 //! Rates over the last few windows, and throttle times (`Rate`, `SampledStat`, `TokenBucket`, `QuotaUtils`).
 //!
-//! Invariants: at most `count` + 1 samples are held; what is older than all windows together counts no more. Times are
-//! milliseconds from any fixed moment; one that is a little late counts as now. Pure.
+//! Invariants: at most `count` + 1 samples are held; values older than the total span of the windows no longer count.
+//! Times are in milliseconds from an arbitrary origin; a time that is slightly in the past is treated as now. Pure.
 
 /// The time over which rates are measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Windows {
-    /// `quota.window.num`: the current window included.
+    /// `quota.window.num`, which includes the current window.
     pub count: usize,
     /// `quota.window.size.seconds`, in milliseconds.
     pub window_ms: u64,
 }
 
 impl Windows {
-    /// What the settings ask for.
+    /// The windows that these setting values specify.
     pub fn of(count: i32, seconds: i32) -> Windows {
         Windows { count: count.max(1) as usize, window_ms: seconds.max(1) as u64 * 1000 }
     }
@@ -46,7 +46,7 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// Adds a value; a negative one takes back what was added before.
+    /// Adds a value. A negative value reverts an earlier one.
     pub fn record(&mut self, windows: Windows, value: f64, now_ms: u64) {
         if self.samples.is_empty() {
             self.samples.push(Sample::new(now_ms));
@@ -59,7 +59,8 @@ impl Samples {
         sample.last_ms = sample.last_ms.max(now_ms);
     }
 
-    /// One sample more than there are windows: the oldest one overlaps the time that is looked back on.
+    /// Starts the next sample. There is one more sample than there are windows, because the oldest one overlaps the
+    /// measured period.
     fn advance(&mut self, windows: Windows, now_ms: u64) {
         self.current = (self.current + 1) % (windows.count + 1);
         match self.samples.get_mut(self.current) {
@@ -81,8 +82,8 @@ impl Samples {
         (events > 0).then(|| self.samples.iter().map(|sample| sample.sum).sum::<f64>() / events as f64)
     }
 
-    /// The time that the sum stands for: all windows but the current one, and what has passed of that one. With a
-    /// shorter time the first values would give a rate that is too high.
+    /// The time span that the sum covers: all windows but the current one, plus the elapsed part of that one. With a
+    /// shorter span, the first values would give a rate that is too high.
     pub fn span_ms(&mut self, windows: Windows, now_ms: u64) -> u64 {
         self.purge(windows, now_ms);
         let oldest_ms = self.samples.iter().map(|sample| sample.started_ms).min().unwrap_or(now_ms);
@@ -113,15 +114,16 @@ impl Samples {
     }
 }
 
-/// Tokens that are added at a steady rate. Taking more than there are leaves a debt, which is paid off first.
+/// A token bucket that refills at a steady rate. Taking more tokens than it holds leaves a debt, which is paid off
+/// first.
 #[derive(Clone, Debug, Default)]
 pub struct TokenBucket {
-    /// `None` until it was first filled to the brim.
+    /// `None` until the bucket is first filled to capacity.
     filled: Option<(f64, u64)>,
 }
 
 impl TokenBucket {
-    /// The tokens there are now, if `rate` come back a second.
+    /// The current number of tokens, at a refill rate of `rate` per second.
     pub fn tokens(&mut self, windows: Windows, rate: f64, now_ms: u64) -> f64 {
         let brim = windows.count as f64 * (windows.window_ms as f64 / 1000.0) * rate;
         let tokens = match self.filled {
@@ -133,7 +135,7 @@ impl TokenBucket {
         tokens.min(brim)
     }
 
-    /// Takes tokens, into debt if need be.
+    /// Takes tokens, going into debt if necessary.
     pub fn take(&mut self, windows: Windows, rate: f64, count: f64, now_ms: u64) {
         let left = self.tokens(windows, rate, now_ms) - count;
         self.filled = self.filled.map(|(_, at_ms)| (left, at_ms));

@@ -1,13 +1,13 @@
 //! Copies the records that a share group rejects, or that were delivered too often, to its dead-letter topic
 //! (KIP-1191).
 //!
-//! Each record says in its headers where it comes from and why it is there. Its key and value are those of the original
-//! if the group wants copies and they fit.
+//! The headers of each dead-letter record say where it came from and why. Its key and value are those of the original
+//! if the group has enabled copies and they fit.
 //!
-//! Invariants: a dead-letter topic has to allow it (`errors.deadletterqueue.group.enable`). The records are done with
-//! afterwards even if no copy could be made, as in Kafka; each such record is counted, and the log has its offset. A
-//! leader that dies before leaves them to the next, so that a record may have two copies. Keys and values of an
-//! encrypted topic never go to a plaintext topic.
+//! Invariants: a topic must opt in to being a dead-letter topic (`errors.deadletterqueue.group.enable`). The records
+//! are archived afterwards even if no copy could be made, as in Kafka; each such record is counted, and its offset is
+//! logged. If the leader fails before that, the next leader copies them again, so a record may have two copies. Keys
+//! and values from an encrypted topic are never written to a plaintext topic.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -33,7 +33,7 @@ use ottla_partitions::share::{DeadLetters, GiveUpReason};
 use ottla_partitions::{Isolation, ReadRequest};
 use ottla_records::{BatchBuilder, BatchHeader, Header, RecordChoice};
 
-/// The last version that names topics.
+/// The last Produce version that identifies topics by name.
 const PRODUCE_VERSION: i16 = 12;
 const RETRIES: RetryPolicy = RetryPolicy {
     is_retriable,
@@ -43,12 +43,12 @@ const RETRIES: RetryPolicy = RetryPolicy {
     timeout: Duration::MAX,
 };
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Letters are sent together up to about this size.
+/// Dead-letter records are batched up to about this size.
 const BATCH_BYTES: usize = 512 << 10;
 const READ_BYTES: usize = 1 << 20;
 /// Decoded records are kept up to about this size.
 const KNOWN_BYTES_MAX: usize = 32 << 20;
-/// The name and the error that are kept of a failure are cut to this size.
+/// The topic name and the error message that are kept for a failure are truncated to this size.
 const MESSAGE_BYTES_MAX: usize = 400;
 const NAME: &str = "errors.deadletterqueue.topic.name";
 const ENCRYPT: &str = "ottla.encrypt";
@@ -62,11 +62,11 @@ pub(super) struct DeadLetterWriter {
     config: Arc<ArcSwap<Config>>,
     metadata: Metadata,
     topics: Arc<TopicCreator>,
-    /// Sends to the leaders of dead-letter topics, also if that is this broker.
+    /// Sends to the leaders of dead-letter topics, even if the leader is this broker.
     client: KafkaClient,
 }
 
-/// A topic that takes dead letters.
+/// A topic that accepts dead-letter records.
 struct DeadLetterTopic {
     name: String,
     partitions: usize,
@@ -82,11 +82,11 @@ struct WriteError {
     from: Offset,
 }
 
-/// The originals of dead letters, read batch by batch.
+/// The originals of dead-letter records, read batch by batch.
 struct Originals<'a> {
     hosted: &'a HostedSharePartition,
     known: BTreeMap<Offset, Content>,
-    /// Everything from the first to before the second is known.
+    /// The half-open range of offsets that has been read.
     read: (Offset, Offset),
     /// No larger record fits the dead-letter topic.
     record_bytes_max: usize,
@@ -128,7 +128,7 @@ impl DeadLetterWriter {
     }
 
     /// Counts rejected or discarded records as failures if their group names a dead-letter topic, but the cluster's
-    /// `share.version` has none.
+    /// `share.version` does not support dead-letter topics.
     pub(super) fn without_feature(&self, hosted: &HostedSharePartition, records: i64) -> Option<ShareRetries> {
         if records == 0 || self.metadata.image().features.share_version() >= 2 {
             return None;
@@ -195,7 +195,8 @@ impl DeadLetterWriter {
         false
     }
 
-    /// The topic, if it may take dead letters. It is created if that is allowed, and is then encrypted if `source` is.
+    /// The topic, if it accepts dead-letter records. A missing topic is created if that is allowed, and is then
+    /// encrypted if `source` is.
     async fn dead_letter_topic(&self, name: &str, source: TopicId) -> Result<DeadLetterTopic, WriteError> {
         let config = self.config.load();
         let prefix = &config.broker().errors_deadletterqueue_topic_name_prefix;
@@ -295,7 +296,7 @@ impl DeadLetterWriter {
         stored.map_err(|error| WriteError::of_produce(error, unwritten_from))
     }
 
-    /// Has the leader store a batch on all replicas in sync.
+    /// Produces a batch to the leader, and waits until all in-sync replicas have stored it.
     async fn store_dead_letters(
         &self,
         (topic, partition): (&str, PartitionIndex),
@@ -353,7 +354,7 @@ fn stores_encryption(image: &ClusterImage, topic: &str) -> bool {
     image.settings.of(ResourceKind::Topic, topic).get(ENCRYPT).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-/// True if a leader may store the same batch a little later.
+/// True if a retry of the same batch may succeed.
 fn is_retriable(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -385,7 +386,7 @@ fn headers(topic: &str, hosted: &HostedSharePartition, letters: &DeadLetters, of
 }
 
 impl Originals<'_> {
-    /// Key and value of a record; `None` if it is gone or cannot be read.
+    /// The key and value of a record; `None` if it was deleted or cannot be read.
     async fn find(&mut self, offset: Offset) -> Option<Content> {
         if !(self.read.0..self.read.1).contains(&offset) {
             let requested = ReadRequest {

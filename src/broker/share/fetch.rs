@@ -1,12 +1,12 @@
 //! A fetch of records for a member of a share group.
 //!
-//! Partitions are read one after the other until there are enough records; the session puts another one first each
-//! time. If there are none, the fetch waits for its partitions. Records are acquired when they are about to be sent,
-//! not while a fetch waits.
+//! Partitions are read one after the other until there are enough records; the session rotates which one is read first.
+//! If there are no records, the fetch waits on its partitions. Records are acquired when they are about to be sent, not
+//! while a fetch waits.
 //!
 //! Invariants: batches are returned as they are stored, without a copy. A batch is returned only if some of its records
-//! were acquired. No two batches of a partition overlap, and they ascend. An offset without a record is never
-//! acquired: it is archived, so it counts as no delivery and becomes no dead-letter record.
+//! were acquired. The batches of a partition are in ascending order and do not overlap. An offset without a record is
+//! never acquired: it is archived, so it does not count as a delivery or become a dead-letter record.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead,
 use ottla_partitions::{FetchWait, Read, ReadRequest};
 use ottla_records::{BatchHeader, CommittedBatches, gaps};
 
-/// Bytes that are read from a log at a time. How many records they have is known only then.
+/// The bytes that are read from a log at a time. The number of records in them is known only after the read.
 const READ_BYTES: usize = 1 << 20;
 
 /// The parameters of one member's fetch.
@@ -35,7 +35,7 @@ pub struct ShareFetch {
     pub records_max: i64,
     /// If true, `records_max` is a strict limit; else the last batch is delivered whole.
     pub is_strict: bool,
-    /// Records that the client wants to get, and to acknowledge, at a time. Its polls return whole ranges.
+    /// The number of records that the client wants to receive and acknowledge at a time. Its polls return whole ranges.
     pub range_records: i64,
     pub bytes_min: usize,
     pub bytes_max: usize,
@@ -61,7 +61,7 @@ impl SharedRecords {
     }
 }
 
-/// A partition, or the error why it cannot be fetched.
+/// A partition, or the error that prevents fetching from it.
 pub type ShareTarget = (TopicIdPartition, Result<Arc<HostedSharePartition>, ErrorCode>);
 
 /// Partitions with records or an error.
@@ -95,7 +95,7 @@ impl ShareFetch {
     ) -> (SharedReads, Reservation) {
         let deadline = groups.env.now() + self.wait_max;
         loop {
-            // A new one each time, so that the lists of partitions without news can drop the earlier ones.
+            // Use a new wait each time, so that unchanged partitions can drop the earlier ones from their lists.
             let wait = FetchWait::new();
             targets.iter().flat_map(|(_, hosted)| hosted).for_each(|hosted| hosted.watch(&wait));
             let left = deadline.saturating_duration_since(groups.env.now());
@@ -129,12 +129,12 @@ impl ShareFetch {
             let memory = RecordMemory::new(pool);
             return (bytes_max.min(READ_BYTES.max(memory.available_bytes() / 4)), memory.into_reservation());
         }
-        // Acquired records cannot be dropped and read again, so there must be room for a batch of usual size.
+        // Acquired records cannot be dropped and read again, so reserve enough memory for a batch of typical size.
         let memory = pool.reserve(READ_BYTES.min(bytes_max), self.bytes_min, bytes_max).await;
         (memory.bytes(), memory)
     }
 
-    /// The bytes that can be read now; the largest number if a partition has an error.
+    /// The bytes that can be read now, or the maximum value if a partition has an error.
     fn readable_bytes(&self, targets: &[ShareTarget]) -> usize {
         let mut bytes = 0;
         for (_, hosted) in targets {
@@ -172,7 +172,7 @@ impl ShareFetch {
         shared
     }
 
-    /// Acquires records of one partition, after `records` and `bytes` of others.
+    /// Acquires records from one partition, given the `records` and `bytes` already acquired from others.
     async fn acquire_from(
         &self,
         groups: &Arc<ShareGroups>,
@@ -202,7 +202,7 @@ impl ShareFetch {
             };
             let read = match hosted.partition.read(requested).await {
                 Ok(read) if !read.batches.is_empty() => read,
-                // The log may have been shortened at its start meanwhile; the next read knows.
+                // The log start offset may have advanced in the meantime. The next read takes that into account.
                 Ok(_) | Err(ErrorCode::OffsetOutOfRange) => return Ok(shared),
                 Err(_) if !shared.acquired.is_empty() => return Ok(shared),
                 Err(code) => return Err(code),
@@ -210,7 +210,8 @@ impl ShareFetch {
             let wanted_records = records_max.min(self.settings.limits.locks_max);
             let (read, log) = with_log_batches(&groups.env, read, wanted_records).await;
             let goes_on = self.take(groups, hosted, next, records_max, (read, &log[..]), &mut shared);
-            // Records behind a long gap can be acquired only once the start has passed it, so they are read again.
+            // Records after a long gap can be acquired only once the start offset has passed the gap, so they are read
+            // again.
             let last_sent = shared.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
             read_to = last_sent.map_or(next.from, |last| last.last_offset().max(next.from)) + 1;
             if !goes_on {
@@ -219,7 +220,7 @@ impl ShareFetch {
         }
     }
 
-    /// Acquires what is available of one read. True if there may be more behind it.
+    /// Acquires the available records of one read. True if more may follow.
     fn take(
         &self,
         groups: &Arc<ShareGroups>,
@@ -237,7 +238,7 @@ impl ShareFetch {
             acquired.ranges.get(first_behind).is_some_and(|range| range.first <= header.last_offset())
         };
         shared.batches.extend(read.batches.into_iter().filter(|batch| BatchHeader::parse(batch).is_ok_and(is_wanted)));
-        // A strict limit is one for the whole range.
+        // A strict limit applies to the whole range.
         let records_min = if self.is_strict { i64::MAX } else { self.range_records };
         shared.acquired.extend(acquired.ranges.iter().flat_map(|range| split(range, log, records_min)));
         acquired.has_more
@@ -258,7 +259,7 @@ fn split(range: &AcquiredRange, log: &[LogBatch], records_min: i64) -> Vec<Acqui
     parts
 }
 
-/// A read with its [`log_batches`], which are found on a blocking thread if a batch has to be decoded for them.
+/// Pairs a read with its [`log_batches`], which are computed on a blocking thread if that requires decoding a batch.
 async fn with_log_batches(env: &Env, read: Read, wanted_records: i64) -> (Read, Vec<LogBatch>) {
     let mut with_records = read.batches.iter().filter(|batch| !gaps::is_empty(batch));
     let decodes = with_records.any(|batch| BatchHeader::parse(batch).is_ok_and(|header| gaps::is_sparse(&header)));
@@ -269,8 +270,8 @@ async fn with_log_batches(env: &Env, read: Read, wanted_records: i64) -> (Read, 
     if decodes { env.blocking(find).await } else { find() }
 }
 
-/// The offsets of a read, and which of them hold something for the group. A batch from which records were removed is
-/// split into its ranges of records; the list ends once `wanted_records` were decoded for that.
+/// The offsets of a read, and which of them are deliverable to the group. A batch from which records were removed is
+/// split into its ranges of records; the list ends once `wanted_records` have been decoded for that.
 fn log_batches(read: &Read, wanted_records: i64) -> Vec<LogBatch> {
     let mut aborted = CommittedBatches::new(read.aborted.clone().unwrap_or_default());
     let mut log = Vec::new();

@@ -1,9 +1,9 @@
 //! The share groups that fetch from this broker: their sessions, and the share partitions of the partitions that it
 //! leads.
 //!
-//! Invariants: there is one [`HostedSharePartition`] at most for a group and a partition. When a member leaves, its
-//! records are free at once. Mutexes are locked one at a time, except that a share partition's is locked under that of
-//! the map, and that of the suspended waits under a share partition's.
+//! Invariants: there is at most one [`HostedSharePartition`] for each group and partition. When a member leaves, its
+//! records are released immediately. Only one mutex is held at a time, with two exceptions: a share partition's mutex
+//! is locked under the map's, and the mutex of the suspended waits under a share partition's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub struct ShareGroups {
     pub(super) dead_letters: DeadLetterWriter,
     pub(super) counters: RetryCounters,
     pub(super) suspended: SuspendedWaits,
-    /// The origin of the times of locks.
+    /// The time origin for record lock deadlines.
     born: Instant,
     pub sessions: Mutex<ShareSessions>,
     session_ended: Notify,
@@ -60,7 +60,7 @@ struct ClosedConnections {
     news: Notify,
 }
 
-/// Ends the share sessions of a connection when it is dropped with it.
+/// A guard that is dropped with its connection, and then ends the connection's share sessions.
 pub struct ShareConnection {
     closed: Arc<ClosedConnections>,
     id: u64,
@@ -74,7 +74,7 @@ impl Drop for ShareConnection {
 }
 
 impl ShareGroups {
-    /// No groups yet.
+    /// Starts with no groups.
     pub fn new(handles: &BrokerHandles, topics: &Arc<TopicCreator>, persister: &Arc<SharePersister>) -> ShareGroups {
         ShareGroups {
             env: handles.env.clone(),
@@ -94,17 +94,17 @@ impl ShareGroups {
         }
     }
 
-    /// The time as share partitions count it.
+    /// The current time on the share partitions' clock.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         self.env.now().duration_since(self.born).as_millis() as u64
     }
 
-    /// The moment of a time that share partitions count.
+    /// Converts a time on the share partitions' clock to an instant.
     pub(crate) fn instant_at(&self, at_ms: u64) -> Instant {
         self.born + Duration::from_millis(at_ms)
     }
 
-    /// To be kept by a connection that has share sessions.
+    /// Returns the guard that a connection with share sessions must hold.
     pub fn connection(&self, id: u64) -> ShareConnection {
         ShareConnection { closed: Arc::clone(&self.closed), id }
     }
@@ -139,7 +139,7 @@ impl ShareGroups {
         }
     }
 
-    /// The settings of a group that are in force.
+    /// The effective settings of a group.
     pub fn settings(&self, group: &str) -> ShareSettings {
         let image = self.metadata.image();
         let own = image.settings.of(ResourceKind::Group, group);
@@ -150,7 +150,7 @@ impl ShareGroups {
         ShareSettings { records_max: share_poll_records_max(&config, &own), ..settings }
     }
 
-    /// The share partition of a partition that this broker leads. The first member that asks has it loaded.
+    /// The share partition for a partition that this broker leads. The first request from a member loads it.
     pub fn share_partition(
         self: &Arc<Self>,
         group: &Arc<str>,
@@ -191,8 +191,8 @@ impl ShareGroups {
         Ok(new)
     }
 
-    /// Reads the state from the share coordinator, which fences earlier leaders. Errors are such that consumers try
-    /// again.
+    /// Reads the state from the share coordinator, which fences earlier leaders. Errors are mapped to codes that
+    /// consumers retry.
     async fn load_share_partition(
         &self,
         hosted: &HostedSharePartition,
@@ -228,7 +228,7 @@ impl ShareGroups {
         self.leave(member);
     }
 
-    /// Takes the acknowledgements of a member for one partition. The future resolves when they are written.
+    /// Applies a member's acknowledgements for one partition. The future resolves when they are written.
     pub fn acknowledge(
         self: &Arc<Self>,
         member: &ShareMemberId,
@@ -244,7 +244,7 @@ impl ShareGroups {
         let written = hosted.acknowledge(self, &member.id, acknowledgements)?;
         Ok(Box::pin(async move {
             match written {
-                // A share partition that closes answers nothing.
+                // A share partition that closes sends no response.
                 Some(written) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
                 None => Ok(()),
             }
@@ -339,7 +339,7 @@ impl ShareSettings {
     }
 }
 
-/// Where a group begins that has no offset.
+/// The start offset for a group that has no offset yet.
 async fn first_offset(partition: &Partition, reset: OffsetReset, now_ms: i64) -> Result<Offset, ErrorCode> {
     let timestamp = match reset {
         OffsetReset::Earliest => special::EARLIEST,

@@ -1,8 +1,8 @@
-//! One share partition at the leader of its partition: loaded from the share coordinator, then served, until another
-//! broker leads or the last member of the group has left.
+//! One share partition at the leader of its partition. It is loaded from the share coordinator, and then served until
+//! another broker becomes the leader or the last member of the group has left.
 //!
-//! Invariants: one write to the share coordinator is under way at a time; an acknowledgement is answered when a write
-//! with its change has succeeded or failed. The mutex is never held across an await.
+//! Invariants: at most one write to the share coordinator is in flight; an acknowledgement gets its response when a
+//! write that includes its change has succeeded or failed. The mutex is never held across an await.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -36,8 +36,8 @@ pub struct HostedSharePartition {
     earlier_deadline: Notify,
 }
 
-/// Copies of records for the dead-letter topic of a group, counted as long as this broker hosts one of its share
-/// partitions.
+/// Counters of the records copied to a group's dead-letter topic. They are kept as long as this broker hosts one of the
+/// group's share partitions.
 #[derive(Default, Debug)]
 pub struct DeadLetterCounts {
     pub records: AtomicU64,
@@ -58,7 +58,7 @@ struct HostedState {
     watched_until_ms: Option<u64>,
     /// The last member has left.
     is_abandoned: bool,
-    /// A task copies records to the dead-letter topic.
+    /// True while a task is copying records to the dead-letter topic.
     is_copying: bool,
 }
 
@@ -68,7 +68,7 @@ enum DeliveryPhase {
         records: Box<SharePartition>,
         state_epoch: i32,
     },
-    /// Closed with this error. The next fetch loads the share partition anew.
+    /// Closed with this error. The next fetch loads the share partition again.
     Closed(ErrorCode),
 }
 
@@ -114,7 +114,7 @@ impl HostedSharePartition {
         }
     }
 
-    /// Serves from now on, with the state epoch of what was loaded; or fails.
+    /// Completes loading: starts serving with the loaded state and its state epoch, or closes with the error.
     pub fn loaded(self: &Arc<Self>, groups: &Arc<ShareGroups>, loaded: Result<(SharePartition, i32), ErrorCode>) {
         {
             let mut state = self.state.lock();
@@ -132,7 +132,7 @@ impl HostedSharePartition {
         self.close_if_abandoned(groups);
     }
 
-    /// What metrics show; `None` while it is not served.
+    /// The values for metrics; `None` while the share partition is not being served.
     pub fn figures(&self) -> Option<DeliveryFigures> {
         self.state.lock().records().map(|records| records.figures())
     }
@@ -146,12 +146,12 @@ impl HostedSharePartition {
         self.state.lock().records().into_iter().for_each(|records| backoff.apply(records));
     }
 
-    /// Refuses everything from now on.
+    /// Closes the share partition, so that all further requests are rejected.
     pub fn close(&self, code: ErrorCode) {
         self.state.lock().close(code);
     }
 
-    /// True if it can be used by a member that has just come.
+    /// Clears the abandoned flag for a newly arrived member. True if the share partition is still usable.
     pub fn reopen(&self) -> bool {
         let mut state = self.state.lock();
         state.is_abandoned = false;
@@ -182,7 +182,7 @@ impl HostedSharePartition {
         }
     }
 
-    /// Gives records that were read to a member.
+    /// Acquires records that were read, on behalf of a member.
     pub fn acquire(self: &Arc<Self>, groups: &Arc<ShareGroups>, requested: &AcquireRequest<'_>) -> Acquired {
         let now_ms = groups.elapsed_ms();
         let acquired = {
@@ -198,7 +198,7 @@ impl HostedSharePartition {
         acquired
     }
 
-    /// Takes the acknowledgements of a member. The receiver, if there is one, gets the outcome of the write.
+    /// Applies a member's acknowledgements. The receiver, if there is one, gets the outcome of the write.
     pub fn acknowledge(
         self: &Arc<Self>,
         groups: &Arc<ShareGroups>,
@@ -252,8 +252,9 @@ impl HostedSharePartition {
         }
     }
 
-    /// The last member of the group has left: closes once everything is written. What a new member finds is then read
-    /// from the share coordinator, where the offsets of a group without members may be altered.
+    /// Closes the share partition once everything is written, after the last member of the group has left. The state
+    /// for a new member is then read from the share coordinator, where the offsets of a group without members may be
+    /// altered.
     pub fn abandon(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         self.state.lock().is_abandoned = true;
         self.close_if_abandoned(groups);
@@ -274,7 +275,7 @@ impl HostedSharePartition {
         groups.remove_closed(self);
     }
 
-    /// Writes what has changed, unless a write is under way, which is followed by the next.
+    /// Writes the pending changes, unless a write is in flight, in which case they are written after it.
     fn write(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         let Some(first) = self.next_write() else { return };
         let hosted = Arc::clone(self);
@@ -306,7 +307,7 @@ impl HostedSharePartition {
         })
     }
 
-    /// Answers the acknowledgements that were written. Returns what is to be written next.
+    /// Responds to the acknowledgements that were written. Returns the next write.
     fn written(&self, groups: &ShareGroups, outcome: Written) -> Option<WriteShareState> {
         let now_ms = groups.elapsed_ms();
         {
@@ -315,7 +316,7 @@ impl HostedSharePartition {
             let last = state.records()?.written(outcome.is_ok(), &limits, now_ms);
             let response = outcome.map_err(code_for_members);
             for (_, reply) in state.changes.extract_if(.., |(change, _)| *change <= last) {
-                // The member may have gone.
+                // The member may have disconnected.
                 let _ = reply.send(response);
             }
             state.fetches.wake();
@@ -364,7 +365,7 @@ impl HostedSharePartition {
         letters
     }
 
-    /// Has a task free records whose locks or back-offs end, while there are any.
+    /// Ensures that a task releases records when their locks or back-offs expire, for as long as there are any.
     fn watch_deadlines(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         {
             let mut state = self.state.lock();
@@ -398,7 +399,7 @@ impl HostedSharePartition {
 }
 
 /// True if this broker may no longer write a share partition: a newer leader has read its state, or the group
-/// coordinator has set it anew or deleted it.
+/// coordinator has reinitialized or deleted it.
 fn is_lost(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -410,7 +411,7 @@ fn is_lost(code: ErrorCode) -> bool {
     )
 }
 
-/// An error of the share coordinator as members of the group know it.
+/// Maps a share coordinator error to the code that group members expect.
 pub fn code_for_members(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorLoadInProgress

@@ -1,4 +1,4 @@
-//! Requests to share coordinators as they travel between brokers.
+//! The wire messages of the requests that brokers send to share coordinators.
 
 use kafka_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, InitializeShareGroupStateRequest,
@@ -30,7 +30,7 @@ fn outcome<T>(code: i16, response: T) -> Result<T, ErrorCode> {
     }
 }
 
-/// Reads an answer that has only an error for each partition.
+/// Parses a response that has only an error code for each partition.
 macro_rules! outcomes {
     ($answer:ident) => {{
         let topics = $answer.results.into_iter().map(|topic| {

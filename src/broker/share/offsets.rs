@@ -1,8 +1,8 @@
-//! What administrators see and change of the offsets of share groups: the share coordinators keep them, and the
-//! coordinator of the group knows of which partitions.
+//! Administration of share group offsets. The share coordinators store the offsets, and the group coordinator knows
+//! which partitions have them.
 //!
-//! Invariant: a change begins and ends at the coordinator of the group, so that one that a failure interrupts is seen
-//! there and finished by the next.
+//! Invariant: a change begins and ends at the group coordinator, so a change that is interrupted by a failure is
+//! visible there and is completed by the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 use ottla_peer::Connector;
 
-/// How far a share group has come in one partition.
+/// The progress of a share group in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SharePartitionProgress {
     /// The first record whose delivery is not complete; -1 if nothing is known.
@@ -69,7 +69,7 @@ impl ShareOffsets {
         }
     }
 
-    /// How far a share group has come, partition by partition.
+    /// The progress of a share group in each partition.
     pub async fn progress(&self, group: &GroupId, ids: &[TopicIdPartition]) -> Vec<SharePartitionProgress> {
         self.progress_with_counts(group, ids).await.into_iter().map(|(progress, _)| progress).collect()
     }
@@ -101,7 +101,7 @@ impl ShareOffsets {
         ids.iter().zip(summaries).map(progress).collect()
     }
 
-    /// Has a share group without members read from these offsets on. One outcome for each partition.
+    /// Sets the start offsets of a share group without members. Returns one outcome for each partition.
     pub async fn set(
         &self,
         group: &GroupId,
@@ -112,8 +112,8 @@ impl ShareOffsets {
         Ok(responses.into_iter().map(|(id, response)| (id, response.err().unwrap_or(ErrorCode::None))).collect())
     }
 
-    /// Deletes what is known of the deliveries to a share group without members: of some topics, or of all because the
-    /// group is deleted next. Returns the outcome for each topic that there was something of.
+    /// Deletes the delivery state of a share group without members, either for some topics, or for all of them before
+    /// the group is deleted. Returns the outcome for each topic that had state.
     pub async fn delete(
         &self,
         group: &GroupId,
@@ -142,14 +142,15 @@ impl ShareOffsets {
         Ok(outcomes)
     }
 
-    /// Has the share coordinators keep state of partitions that a share group is about to read, in the background.
+    /// Initializes, in the background, the share coordinators' state for partitions that a share group is about to
+    /// read.
     pub fn begin_initialization(self: &Arc<Self>, initialization: ShareInitialization) {
         let offsets = Arc::clone(self);
         self.env.spawn(async move { offsets.initialize(initialization).await });
     }
 
-    /// Has the share coordinators initialise share partitions, and tells the coordinator of the group the outcome for
-    /// each of them.
+    /// Initializes share partitions at the share coordinators, and reports the outcome for each of them to the group
+    /// coordinator.
     pub(crate) async fn initialize(
         &self,
         initialization: ShareInitialization,
@@ -168,7 +169,7 @@ impl ShareOffsets {
             deleted: BTreeSet::new(),
         };
         if let Err(code) = self.groups.send(&group, changed).await {
-            // A heartbeat to the next coordinator asks for the partitions again.
+            // A heartbeat to the next coordinator requests the partitions again.
             tracing::debug!(group = &*group, %code, "share group coordinator changed");
         }
         responses

@@ -1,8 +1,8 @@
-//! Requests to the share coordinators, from the leaders of partitions and from group coordinators (Kafka's
+//! Requests to the share coordinators, from partition leaders and from group coordinators (Kafka's
 //! `DefaultStatePersister`).
 //!
-//! Invariants: a request to this broker itself takes no connection. All requests to one broker for the same group go in
-//! one message. A request that fails with a retriable error is repeated, for 15 seconds.
+//! Invariants: a request to this broker itself uses no connection. All requests to one broker for the same group are
+//! sent in one message. A request that fails with a retriable error is retried for 15 seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,10 +36,10 @@ const RETRIES: RetryPolicy = RetryPolicy {
     ..RetryPolicy::DEFAULT
 };
 
-/// Something for each partition of some topics.
+/// One value for each partition, grouped by topic.
 pub type ByTopic<T> = Vec<(Uuid, Vec<(PartitionIndex, T)>)>;
 
-/// A request about one share partition, and how it travels between brokers.
+/// A request about one share partition, and its wire encoding between brokers.
 pub trait ShareStateCall: TypedRequest<ShareStateShard> + Clone + Sync {
     type Message: Request + Send + Sync;
     const VERSION: i16;
@@ -52,7 +52,7 @@ pub trait ShareStateCall: TypedRequest<ShareStateShard> + Clone + Sync {
     fn results(answer: <Self::Message as Request>::Response) -> ByTopic<Result<Self::Answer, ErrorCode>>;
 }
 
-/// Answers with the places of their requests.
+/// Responses, each with the index of its request.
 type PlacedResponses<Q> = Vec<(usize, Result<<Q as TypedRequest<ShareStateShard>>::Answer, ErrorCode>)>;
 
 /// Reads and writes the state of share partitions at their share coordinators, on this broker or on another.
@@ -65,12 +65,12 @@ pub struct SharePersister {
     topics: Arc<TopicCreator>,
     /// The share partitions that this broker coordinates.
     pub coordinator: ShareCoordinator,
-    /// Asks the share coordinators of other brokers.
+    /// The client for share coordinators on other brokers.
     client: KafkaClient,
 }
 
 impl SharePersister {
-    /// A persister without connections; it opens them when it needs them.
+    /// Creates a persister, which opens connections on demand.
     pub fn new(handles: &BrokerHandles, topics: &Arc<TopicCreator>, coordinator: ShareCoordinator) -> SharePersister {
         SharePersister {
             env: handles.env.clone(),
@@ -84,8 +84,8 @@ impl SharePersister {
         }
     }
 
-    /// Has the share coordinators decide requests about share partitions, of any groups. One answer for each request,
-    /// in order; a retriable error only after the retries have timed out.
+    /// Sends requests about share partitions, of any groups, to their share coordinators. Returns one response for each
+    /// request, in order. A retriable error is returned only after the retries have timed out.
     pub async fn ask<Q: ShareStateCall>(&self, requested: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
         let mut responses: Vec<_> = requested.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
         let mut left: Vec<usize> = (0..requested.len()).collect();
@@ -102,7 +102,7 @@ impl SharePersister {
         responses
     }
 
-    /// Sends each of the requests at `places` to its coordinator, once.
+    /// Sends each of the requests at the indexes `places` to its coordinator, once.
     async fn query_each_coordinator<Q: ShareStateCall>(&self, requested: &[Q], places: &[usize]) -> PlacedResponses<Q> {
         if self.topics.ensure_internal_topic(SHARE_GROUP_STATE).await.is_err() {
             return Vec::new();
@@ -167,7 +167,7 @@ impl SharePersister {
         results.filter_map(|(id, result)| Some((by_id.remove(&id)?, result))).collect()
     }
 
-    /// Passes requests of another broker to the shards of this one. The answers come in the same order.
+    /// Passes another broker's requests to the shards of this broker. The responses are in the same order.
     pub fn coordinate<Q: ShareStateCall>(
         &self,
         requested: ByTopic<Result<Q, ErrorCode>>,

@@ -1,6 +1,7 @@
-//! Deletes the records of `__share_group_state` that newer ones replace.
+//! Deletes the records of `__share_group_state` that newer ones supersede.
 //!
-//! Invariant: only records before the oldest snapshot that counts are deleted, and only once that one is committed.
+//! Invariant: only records before the oldest snapshot that is still needed are deleted, and only once that snapshot is
+//! committed.
 
 use std::sync::Arc;
 use std::time::Duration;

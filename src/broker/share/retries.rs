@@ -1,7 +1,7 @@
-//! The records of share groups that wait for a retry, and the counts of failed deliveries.
+//! The share group records that are waiting for a retry, and the counts of failed deliveries.
 //!
-//! Invariant: the counts and the ends of waits outlast their share partitions, which close when a group's last member
-//! leaves. Otherwise, workers that run for less time than the back-off would never get a retry.
+//! Invariant: the counts and the back-off deadlines outlive their share partitions, which close when a group's last
+//! member leaves. Otherwise, workers that run for less time than the back-off would never get a retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,19 +28,22 @@ pub struct PartitionRetries {
     pub retries: ShareRetries,
 }
 
-/// The expired locks, redeliveries, discarded records and dead letters of share partitions since this broker started.
+/// Counts the expired locks, redeliveries, discarded records and dead-letter records of share partitions since this
+/// broker started.
 pub(super) struct RetryCounters {
     counts: Mutex<BTreeMap<SharePartitionKey, PartitionRetries>>,
     discard_warnings: AuditLimit,
     lock_warnings: AuditLimit,
 }
 
-/// The waits of the share partitions that are closed, each with the leader epoch in which it was served.
+/// The pending back-offs of closed share partitions, each with the leader epoch in which the share partition was
+/// served.
 #[derive(Default)]
 pub(super) struct SuspendedWaits(Mutex<BTreeMap<SharePartitionKey, (LeaderEpoch, BackoffWaits)>>);
 
 impl SuspendedWaits {
-    /// At the limit, another share partition is forgotten, and its waits start again.
+    /// Stores the back-offs of a share partition. At the limit, another share partition is evicted, and its back-offs
+    /// restart.
     pub(super) fn keep(&self, key: &SharePartitionKey, leader_epoch: LeaderEpoch, waits: BackoffWaits) {
         let mut all = self.0.lock();
         if all.len() >= PARTITIONS_MAX {

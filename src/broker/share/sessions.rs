@@ -1,7 +1,7 @@
 //! Share sessions: the partitions that the members of share groups fetch from this broker (KIP-932).
 //!
-//! Invariants: a member has one session at most. Its epoch goes up by one with each request, so that a duplicate or
-//! lost one is noticed. A session ends with the connection that used it last. Pure.
+//! Invariants: a member has at most one session. Its epoch increases by one with each request, so that a duplicate or
+//! lost request is detected. A session ends with the connection that used it last. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ struct ShareSession {
     connection: u64,
 }
 
-/// A request as far as its session is concerned.
+/// The session-related parts of a request.
 pub struct ShareSessionRequest {
     pub epoch: i32,
     pub connection: u64,
@@ -44,7 +44,8 @@ pub struct ShareSessions {
 }
 
 impl ShareSessions {
-    /// Begins a session or goes on with it. Returns the partitions to fetch, each time beginning with another one.
+    /// Begins or continues a session. Returns the partitions to fetch, rotated so that a different one comes first each
+    /// time.
     pub fn fetch(
         &mut self,
         member: &ShareMemberId,

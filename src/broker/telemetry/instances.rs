@@ -1,7 +1,7 @@
-//! The active client instances, and the checks of their requests (Kafka's `ClientMetricsManager`).
+//! The active client instances, and the validation of their requests (Kafka's `ClientMetricsManager`).
 //!
-//! Invariants: at most [`INSTANCES_MAX`] instances; the least recently used one is removed first. An instance that was
-//! removed counts as a new one when it returns. Pure: time is an argument.
+//! Invariants: there are at most [`INSTANCES_MAX`] instances; the least recently used one is removed first. An instance
+//! that was removed counts as a new one when it returns. Pure: time is an argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use ottla_config::ClientSubscription;
 use ottla_metadata::{ResourceKind, SettingMap, Settings};
 use ottla_records::Codec;
 
-/// Instances known at a time (`ClientMetricsManager.CACHE_MAX_SIZE`).
+/// The maximum number of cached instances (`ClientMetricsManager.CACHE_MAX_SIZE`).
 const INSTANCES_MAX: usize = 16_384;
 
-/// An instance is known for at least so long after its last request, and for three pushes.
+/// An instance is kept for at least this long after its last request, and for at least three push intervals.
 const KNOWN_MS: i64 = 60_000;
 
 /// The push interval of a client that matches no subscription.
@@ -35,7 +35,7 @@ pub struct Granted {
 struct Instance {
     attributes: Attributes,
     granted: Granted,
-    /// Of the subscriptions that `granted` was made from.
+    /// The version of the subscriptions from which `granted` was computed.
     version: u64,
     last_get_ms: WallMillis,
     last_push_ms: WallMillis,
@@ -43,11 +43,11 @@ struct Instance {
     last_error: Option<ErrorCode>,
     expires_ms: WallMillis,
     connection: u64,
-    /// The number of its latest request among the requests of all instances.
+    /// The sequence number of its latest request among the requests of all instances.
     used: u64,
 }
 
-/// Every instance, and the subscriptions they are held against.
+/// All instances, and the subscriptions that they are matched against.
 #[derive(Default)]
 pub(super) struct Instances {
     by_id: BTreeMap<KafkaUuid, Instance>,
@@ -102,14 +102,14 @@ impl Instances {
         judged
     }
 
-    /// Notes that a push was good in form and could not be read.
+    /// Records that a push passed validation, but its payload could not be decoded.
     pub fn failed(&mut self, id: KafkaUuid, code: ErrorCode) {
         if let Some(instance) = self.by_id.get_mut(&id) {
             instance.last_error = Some(code);
         }
     }
 
-    /// Until when what a client has pushed counts.
+    /// The time at which a client's pushed metrics expire.
     pub fn expiry(&self, id: KafkaUuid, now_ms: WallMillis) -> WallMillis {
         self.by_id.get(&id).map_or(now_ms + KNOWN_MS, |instance| instance.expires_ms)
     }
@@ -135,7 +135,8 @@ impl Instances {
         }
     }
 
-    /// The instance that asks, known for a while longer; made afresh if it is new or subscriptions have changed.
+    /// Returns the requesting instance and extends its expiry. The instance is built from scratch if it is new or the
+    /// subscriptions have changed.
     fn instance(&mut self, settings: &Settings, client: &Client, now_ms: WallMillis) -> &mut Instance {
         self.follow(settings);
         self.expire(now_ms);
@@ -194,7 +195,7 @@ impl Instances {
         }
     }
 
-    /// Takes over the subscriptions if they have changed.
+    /// Reloads the subscriptions if they have changed.
     fn follow(&mut self, settings: &Settings) {
         let kind = ResourceKind::ClientMetrics;
         let same = |(known, there): (&(String, Arc<SettingMap>), &str)| {
@@ -216,7 +217,7 @@ impl Instance {
         if self.terminating {
             return Err(ErrorCode::InvalidRequest);
         }
-        // The first push after a subscription may come at once: clients spread theirs.
+        // The first push after a subscription may arrive immediately, because clients jitter its time.
         let fresh = self.last_get_ms > self.last_push_ms;
         if fresh || now_ms - self.last_push_ms >= i64::from(self.granted.interval_ms) {
             self.last_push_ms = now_ms;
@@ -236,7 +237,7 @@ impl Instance {
     }
 }
 
-/// CRC-32C of the metrics as Java prints a set of them, with the interval behind; mixed with the id.
+/// The CRC-32C of the metrics, formatted as Java prints a set and followed by the interval, mixed with the instance ID.
 fn subscription_id(metrics: &[String], interval_ms: i32, id: KafkaUuid) -> i32 {
     let text = format!("[{}]{interval_ms}", metrics.join(", "));
     let halves = (id.0 >> 64) as u64 ^ id.0 as u64;
@@ -244,7 +245,7 @@ fn subscription_id(metrics: &[String], interval_ms: i32, id: KafkaUuid) -> i32 {
     (crc32c::crc32c(text.as_bytes()) ^ hash) as i32
 }
 
-/// The order of iteration of Java's `HashSet`: by place in a table that is at most three quarters full.
+/// Sorts into the iteration order of Java's `HashSet`: by bucket in a table that is at most three quarters full.
 fn in_java_order(mut words: Vec<String>) -> Vec<String> {
     let mut places = 16;
     while words.len() * 4 > places * 3 {

@@ -29,7 +29,7 @@ pub use instances::Granted;
 use instances::Instances;
 use pushed::Pushed;
 
-/// Largest decoded payload: what a hostile push can make us read.
+/// The maximum size of a decompressed payload, which bounds what a hostile push can make the broker read.
 const DECODED_BYTES_MAX: usize = 16 << 20;
 
 /// The client instances and their metrics.
@@ -45,7 +45,7 @@ struct TelemetryState {
     pushed: Pushed,
 }
 
-/// Counters since the start.
+/// Counters since startup.
 #[derive(Default)]
 pub struct TelemetryCounters {
     pub pushes: AtomicU64,
@@ -78,14 +78,14 @@ pub struct Push {
 }
 
 impl Telemetry {
-    /// The subscription of a client. `ThrottlingQuotaExceeded` if it asks too early.
+    /// The subscription of a client. Fails with `ThrottlingQuotaExceeded` if the request comes too early.
     pub fn subscribe(&self, settings: &Settings, client: &Client, now_ms: WallMillis) -> Result<Granted, ErrorCode> {
         let granted = self.state.lock().instances.subscribe(settings, client, now_ms);
         self.count(granted.as_ref().err());
         granted
     }
 
-    /// Refuses pushes with the errors of KIP-714.
+    /// Validates a push, and rejects it with the errors of KIP-714.
     pub fn check(
         &self,
         settings: &Settings,
@@ -124,12 +124,13 @@ impl Telemetry {
         self.state.lock().instances.knows(instance)
     }
 
-    /// The connection of a client has ended: if it was its last one, the instance is forgotten.
+    /// Reports that a client's connection has closed. If it was the last one that the instance used, the instance is
+    /// forgotten.
     pub fn disconnected(&self, instance: KafkaUuid, connection: u64) {
         self.state.lock().instances.disconnected(instance, connection);
     }
 
-    /// Client instances known, series kept, and points that were dropped at a limit since the start.
+    /// The numbers of known client instances, of stored series, and of points dropped at a limit since startup.
     pub fn sizes(&self, now_ms: WallMillis) -> (usize, usize, u64) {
         let mut state = self.state.lock();
         state.instances.expire(now_ms);
@@ -159,7 +160,8 @@ fn read(codec: i8, payload: &Bytes) -> Result<Vec<otlp::Point>, &'static str> {
     otlp::read(decoded).ok_or("invalid OTLP protobuf payload")
 }
 
-/// Keeps a client instance known while its connection is open; the connection drops it at its end.
+/// A guard that keeps a client instance registered while its connection is open. The connection drops it when it
+/// closes.
 pub struct Presence {
     telemetry: Arc<Telemetry>,
     pub instance: KafkaUuid,

@@ -10,13 +10,13 @@ use bytes::{Buf, Bytes};
 use prost::encoding::{self, DecodeContext};
 use prost::{Message, Oneof};
 
-/// Points read of one push; the rest is dropped.
+/// The maximum number of points read from one push; the rest are dropped.
 const POINTS_MAX: usize = 10_000;
-/// Labels kept of one point.
+/// The maximum number of labels kept for one point.
 const LABELS_MAX: usize = 16;
-/// Bytes kept of a name or a label.
+/// The maximum number of bytes kept of a name or a label.
 const TEXT_BYTES_MAX: usize = 256;
-/// Buckets kept of one histogram.
+/// The maximum number of buckets kept for one histogram.
 const BUCKETS_MAX: usize = 64;
 
 /// The numbers of the repeated fields, which the structs below leave out.
@@ -38,23 +38,23 @@ mod field {
 /// `AGGREGATION_TEMPORALITY_DELTA`.
 const DELTA: i32 = 1;
 
-/// What a number is.
+/// The metric type of a data point.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Nature {
     Gauge,
-    /// A total; `delta` if it counts from the last push on.
+    /// A total. With `delta`, it covers only the time since the last push.
     Sum {
         delta: bool,
         monotonic: bool,
     },
 }
 
-/// One number.
+/// One data point.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Point {
     pub name: String,
     pub nature: Nature,
-    /// In the order they came.
+    /// In the order in which they were received.
     pub labels: Vec<(String, String)>,
     pub value: f64,
 }
@@ -96,7 +96,7 @@ enum OtlpNumber {
     Int(i64),
 }
 
-/// `HistogramDataPoint`. A bucket takes eight bytes in a push as in memory.
+/// `HistogramDataPoint`. A bucket takes eight bytes both in a push and in memory.
 #[derive(Message)]
 struct OtlpHistogramPoint {
     #[prost(fixed64, tag = "4")]
@@ -180,7 +180,7 @@ impl MetricReader<'_> {
         Some(())
     }
 
-    /// A histogram is its count, its sum, and the counts up to each bound.
+    /// Reads a histogram as its count, its sum, and the cumulative count for each bound.
     fn read_histogram(&mut self, point: Bytes) -> Option<()> {
         let labels = labels(point.clone(), field::HISTOGRAM_ATTRIBUTES)?;
         let OtlpHistogramPoint { count, sum, bucket_counts, explicit_bounds } = Message::decode(point).ok()?;
@@ -235,7 +235,7 @@ fn text(bytes: &[u8]) -> Option<String> {
 }
 
 /// Passes each element of a repeated field to `visit`, without a copy. `None` if the message is malformed, or if
-/// `visit` says so of an element.
+/// `visit` reports a malformed element.
 fn for_each(mut message: Bytes, field: u32, mut visit: impl FnMut(Bytes) -> Option<()>) -> Option<()> {
     while message.has_remaining() {
         let (number, wire_type) = encoding::decode_key(&mut message).ok()?;

@@ -1,15 +1,16 @@
-//! The latest values that clients have pushed, and their page for Prometheus.
+//! The latest values that clients have pushed, and the Prometheus page that exposes them.
 //!
-//! A name `org.apache.kafka.producer.x.total` becomes `kafka_client_producer_x_total`; other names keep all their parts
-//! behind `kafka_client_`. Labels are the client's id and instance, and those of the point. Sums that count from push
-//! to push are added up here, because Prometheus wants totals.
+//! The name `org.apache.kafka.producer.x.total` becomes `kafka_client_producer_x_total`; other names keep all their
+//! parts after `kafka_client_`. The labels are the client's ID and instance, plus those of the point. Delta sums are
+//! accumulated here, because Prometheus expects totals.
 //!
-//! Attributes may have any name. Where two become the same label, the label has both values, as with OpenTelemetry's
-//! exporters. Prometheus reserves labels that begin with `__`: one series with a second `__name__` would cost it the
-//! whole page.
+//! Attributes may have any name. If two map to the same label, the label has both values, as with OpenTelemetry's
+//! exporters. Prometheus reserves labels that begin with `__`: one series with a second `__name__` would make it reject
+//! the whole page.
 //!
-//! Invariants: at most [`SERIES_MAX`] series, and [`SERIES_PER_CLIENT_MAX`] of one client; points beyond that are
-//! dropped and counted. A client's series go when it has been silent for as long as its instance is known. Pure.
+//! Invariants: there are at most [`SERIES_MAX`] series, and [`SERIES_PER_CLIENT_MAX`] for one client; points beyond
+//! that are dropped and counted. A client's series are removed when it has been silent for the expiry time of its
+//! instance. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -25,10 +26,10 @@ const SERIES_PER_CLIENT_MAX: usize = 1_000;
 /// The prefix that clients of Kafka give to the names of their metrics.
 const KAFKA_PREFIX: &str = "org.apache.kafka.";
 
-/// One number: name and labels as they stand on the page.
+/// A series: its name and labels as they appear on the page.
 type Series = (String, String);
 
-/// Labels as they stand on the page, and the value.
+/// The labels as they appear on the page, and the value.
 type Line<'a> = (&'a str, f64);
 
 #[derive(Default)]
@@ -90,7 +91,7 @@ impl Pushed {
         });
     }
 
-    /// Prometheus wants all series of a name together.
+    /// Renders the page. Prometheus requires all series with the same name to be grouped together.
     pub fn page(&self) -> String {
         let mut by_name: BTreeMap<&str, (MetricKind, Vec<Line<'_>>)> = BTreeMap::new();
         for values in self.clients.values() {
@@ -129,13 +130,13 @@ fn labels(client: &Client, of_point: &[(String, String)]) -> String {
     pairs.collect::<Vec<_>>().join(",")
 }
 
-/// A word that is free to be the name of a label.
+/// Converts a key into a valid label name that is not reserved.
 fn label(key: &str) -> String {
     let word = word(key);
     if word.starts_with("__") { format!("key{word}") } else { word }
 }
 
-/// Letters, digits and `_`, and no digit in front.
+/// Converts text into a name of letters, digits and `_` that does not start with a digit.
 fn word(text: &str) -> String {
     let legal = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
     let word: String = text.chars().map(legal).collect();

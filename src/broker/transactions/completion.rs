@@ -1,7 +1,7 @@
-//! Completes the transactions of each shard that this broker leads: has their markers written, then tells the shard.
+//! Completes the transactions of each shard that this broker leads: sends their markers, and then notifies the shard.
 //!
-//! Invariants: one task per led shard, which ends with the leadership. It never gives up on a transaction. Every step
-//! may be repeated after a failure.
+//! Invariants: there is one task per led shard, which ends with the leadership. It never gives up on a transaction.
+//! Every step may be repeated after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,13 +34,13 @@ const MARKER_RETRIES: RetryPolicy = RetryPolicy {
 /// The wait before a request to a shard of this broker is repeated.
 const SHARD_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Transactions that are being completed at a time; more wait in the shard.
+/// The maximum number of transactions being completed at a time. Others wait in the shard.
 const COMPLETING_MAX: usize = 10_000;
 
 type NextTransactions = BoxFuture<'static, Result<Vec<PreparedTransaction>, ErrorCode>>;
 
 impl TransactionManager {
-    /// This broker leads a partition of `__transaction_state` in this epoch now, or does not any longer.
+    /// Reports that this broker now leads a partition of `__transaction_state` in this epoch, or no longer leads it.
     pub fn leadership_changed(self: &Arc<Self>, shard: PartitionIndex, epoch: Option<LeaderEpoch>) {
         let task = epoch.map(|epoch| {
             spawn_vital(&self.env, "transaction completion", Arc::clone(self).complete_all(shard, epoch)).abort_handle()
@@ -75,7 +75,7 @@ impl TransactionManager {
                             }
                             self.next_prepared(shard, false, Duration::ZERO)
                         }
-                        // An answer may be lost, so everything that is not complete is asked for.
+                        // A response may have been lost, so request all incomplete transactions again.
                         Err(_) => self.next_prepared(shard, true, SHARD_BACKOFF),
                     };
                 }
@@ -136,7 +136,7 @@ impl TransactionManager {
         }
     }
 
-    /// Writes a marker wherever there is a leader. Returns the partitions that have none yet.
+    /// Writes a marker to every partition that has a leader. Returns the partitions that still lack the marker.
     async fn write_to_leaders(&self, marker: TransactionMarker, topics: &[TransactionTopic]) -> Vec<TransactionTopic> {
         let image = self.metadata.image();
         let mut by_leader: BTreeMap<BrokerId, Vec<TransactionTopic>> = BTreeMap::new();
@@ -167,7 +167,7 @@ impl TransactionManager {
 fn is_settled(code: ErrorCode) -> bool {
     match code {
         ErrorCode::None => true,
-        // A later epoch of the producer is there, so the transaction has ended in this partition.
+        // The partition has seen a later epoch of the producer, so the transaction has already ended there.
         ErrorCode::InvalidProducerEpoch => true,
         ErrorCode::UnsupportedVersion | ErrorCode::UnsupportedForMessageFormat => true,
         _ => false,

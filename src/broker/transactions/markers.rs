@@ -1,8 +1,8 @@
-//! Markers: where a transaction ended in each of its partitions (WriteTxnMarkers).
+//! Transaction markers, which record the end of a transaction in each of its partitions (WriteTxnMarkers).
 //!
-//! Invariant: a marker counts as written once the in-sync replicas have it, and for the partitions of groups once the
-//! groups have taken it in. It may be written again at any time. After a restore, a commit that might apply to another
-//! transaction than its own is written as an abort.
+//! Invariant: a marker counts as written once the in-sync replicas have it and, for consumer offsets partitions, once
+//! the group coordinator has applied it. It may be written again at any time. After a restore, a commit marker that
+//! might apply to a different transaction is written as an abort.
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -20,11 +20,11 @@ use ottla_metadata::is_restored_producer;
 use ottla_partitions::Origin;
 use ottla_wire::bridge;
 
-/// The first version that names `transaction.version`.
+/// The first version that includes `transaction.version`.
 const VERSION: i16 = 2;
 
 impl TransactionManager {
-    /// Has the leader of some partitions write a marker. One code for each partition, in order.
+    /// Requests that the leader of these partitions write a marker. Returns one code for each partition, in order.
     pub(super) async fn write_at(
         &self,
         leader: BrokerId,
@@ -52,7 +52,7 @@ impl TransactionManager {
     /// Writes a marker to partitions that this broker leads. One code for each partition, in order, when all are
     /// committed.
     pub async fn write_here(&self, marker: TransactionMarker, topics: &[TransactionTopic]) -> Vec<ErrorCode> {
-        // All are appended before the first is waited for: they share a sync.
+        // Append all markers before waiting for the first, so that they share a sync.
         let written: Vec<_> = partitions_of(topics).map(|(topic, index)| self.write(marker, topic, index)).collect();
         join_all(written).await.into_iter().map(|written| written.err().unwrap_or(ErrorCode::None)).collect()
     }

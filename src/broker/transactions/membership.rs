@@ -1,8 +1,8 @@
-//! Whether a partition is part of a transaction, as its coordinator says (Kafka's `AddPartitionsToTxnManager`).
+//! Verifies with its coordinator that a partition is part of a transaction (Kafka's `AddPartitionsToTxnManager`).
 //!
 //! Invariants: a write begins a transaction in a partition only after the coordinator has confirmed the partition; see
-//! `partitions::verifications`. A transaction that is about to end is waited for, for as long as
-//! `add.partitions.to.txn.retry.backoff.max.ms` says: its producer has already begun the next one.
+//! `partitions::verifications`. If a transaction is about to end, its producer has already begun the next one, so the
+//! broker waits for it for up to `add.partitions.to.txn.retry.backoff.max.ms`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,12 +26,12 @@ use ottla_coordinator::transaction::{
 };
 use ottla_partitions::{Partition, Verified};
 
-/// The version between brokers: errors may say that the transaction can be aborted.
+/// The API version used between brokers. Its errors can indicate that the transaction is abortable.
 const VERSION: i16 = 5;
-/// The first backoff before a busy coordinator is asked again.
+/// The initial backoff before a request to a busy coordinator is retried.
 const BACKOFF_MIN: Duration = Duration::from_millis(1);
 
-/// A question about partitions of one transaction.
+/// A request to verify or add partitions of one transaction.
 #[derive(Clone, Debug)]
 pub struct MembershipQuery {
     pub id: TransactionalId,
@@ -41,16 +41,18 @@ pub struct MembershipQuery {
     pub adds: bool,
 }
 
-/// A client that writes in a transaction, and what it knows (Kafka's `TransactionSupportedOperation`).
+/// A client that writes in a transaction, and the protocol features that it supports (Kafka's
+/// `TransactionSupportedOperation`).
 #[derive(Clone, Debug)]
 pub struct TransactionClient {
     pub id: TransactionalId,
     pub producer: ProducerIdentity,
-    /// Its epoch rises with every transaction, and it leaves it to the broker to add partitions.
+    /// True if the client's epoch increases with every transaction, and the client relies on the broker to add
+    /// partitions.
     pub adds: bool,
-    /// It knows `TransactionAbortable`.
+    /// True if the client understands `TransactionAbortable`.
     pub knows_abortable: bool,
-    /// The error after which it tries the same again.
+    /// The error that makes the client retry the same request.
     pub retriable: ErrorCode,
 }
 
@@ -73,8 +75,8 @@ impl TransactionClient {
 }
 
 impl TransactionManager {
-    /// Verifies writes that a client is about to make in its transaction: each a partition, and the sequence of the
-    /// first batch.
+    /// Verifies writes that a client is about to make in its transaction. Each write is a partition and the sequence
+    /// number of the first batch.
     pub async fn verify(
         &self,
         client: &TransactionClient,
@@ -107,7 +109,8 @@ impl TransactionManager {
         verified
     }
 
-    /// Asks the coordinator of a transaction, wherever it is. One code for each partition, in order.
+    /// Queries the coordinator of a transaction, on this broker or on another. Returns one code for each partition, in
+    /// order.
     async fn query_coordinator(&self, request: MembershipQuery) -> Vec<ErrorCode> {
         let retries = {
             let config = self.config.load();
@@ -134,7 +137,7 @@ impl TransactionManager {
         }
     }
 
-    /// Answers a question about a transaction that this broker coordinates.
+    /// Handles a membership request for a transaction that this broker coordinates.
     pub async fn answer(&self, request: MembershipQuery) -> Vec<ErrorCode> {
         let MembershipQuery { id, producer, topics, adds } = request;
         let count = partitions_of(&topics).count();
@@ -174,7 +177,7 @@ impl TransactionManager {
     }
 }
 
-/// The codes in an answer, which has one for each partition.
+/// The error codes in a response, which must have one for each partition.
 fn codes(response: AddPartitionsToTxnResponse, count: usize) -> Result<Vec<ErrorCode>, ErrorCode> {
     if response.error_code != 0 {
         return Err(ErrorCode::from_code(response.error_code));

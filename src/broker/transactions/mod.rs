@@ -1,4 +1,4 @@
-//! Transactions across brokers: a coordinator decides in its shard, the partitions are anywhere.
+//! Transactions across brokers: a coordinator decides in its shard, while the partitions may be on any broker.
 //!
 //! ```text
 //!  membership   leader → coordinator: is this partition part of the transaction? add it
@@ -6,8 +6,8 @@
 //!  completion   the task of each led shard that has the markers written
 //! ```
 //!
-//! Invariants: a request to this broker itself takes no connection. Every request that another broker may not have
-//! received is sent again, or its failure is told to a client that repeats it.
+//! Invariants: a request to this broker itself uses no connection. Every request that another broker may not have
+//! received is sent again, or its failure is reported to a client that retries it.
 
 mod completion;
 #[path = "../../legacy/transactions.rs"]
@@ -49,7 +49,7 @@ pub struct TransactionManager {
     /// The transactional ids that this broker coordinates.
     pub coordinator: TransactionCoordinator,
     producer_ids: ProducerIds,
-    /// Asks the coordinators on other brokers.
+    /// The client for coordinators on other brokers.
     coordinators: KafkaClient,
     /// Sends markers to other brokers. It has connections of its own, because a marker may wait long for its commit.
     leaders: KafkaClient,
@@ -61,7 +61,7 @@ pub struct TransactionManager {
 }
 
 impl TransactionManager {
-    /// A manager that completes no transactions until it is told of a leadership.
+    /// Creates a manager, which completes no transactions until it is notified of a leadership.
     pub fn new(handles: &BrokerHandles, coordinator: TransactionCoordinator) -> TransactionManager {
         TransactionManager {
             env: handles.env.clone(),
@@ -85,8 +85,8 @@ impl TransactionManager {
         self.producer_ids.next(&self.metadata).await
     }
 
-    /// Has the coordinator decide a request that may need a producer id that was never used. It rarely does, so it is
-    /// asked without one first.
+    /// Sends the coordinator a request that may need an unused producer ID. That is rare, so the request is first sent
+    /// without one.
     pub async fn decide<R>(
         &self,
         transactional_id: &str,
@@ -104,7 +104,7 @@ impl TransactionManager {
     }
 }
 
-/// Adds a partition to a list by topics, which keeps its order.
+/// Appends a partition to a list that is grouped by topic, preserving the order.
 pub fn push_partition(topics: &mut Vec<TransactionTopic>, topic: &TopicName, partition: PartitionIndex) {
     match topics.last_mut().filter(|last| last.topic == *topic) {
         Some(last) => last.partitions.push(partition),
@@ -112,7 +112,7 @@ pub fn push_partition(topics: &mut Vec<TransactionTopic>, topic: &TopicName, par
     }
 }
 
-/// Every partition of a list by topics, in its order.
+/// Every partition of a list that is grouped by topic, in order.
 pub fn partitions_of(topics: &[TransactionTopic]) -> impl Iterator<Item = (&TopicName, PartitionIndex)> {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.topic, *partition)))
 }

@@ -1,4 +1,4 @@
-//! What `kafka-configs` asks of the cluster, and the lines that Kafka's tool prints of it.
+//! The requests that `kafka-configs` sends to the cluster, and its output in the format of Kafka's tool.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ pub(super) async fn alter(client: &KafkaClient, entity: &ConfigEntity, changes: 
     let is_scram = |change: &ConfigChange| scram_mechanism(&change.name).is_some();
     if kind.quota_kind().is_none() {
         let resource = kind.resource(name)?;
-        // The change of a topic or broker that is not there would be retried for a minute.
+        // Check first, because a change to a missing topic or broker would be retried for a minute.
         configs_of(client, &resource).await?;
         let warnings = preview(client, &[PlannedChange::AlterConfigs(resource.clone(), changes.to_vec())]).await;
         client.alter_configs(&resource, changes, false).await?;
@@ -145,7 +145,7 @@ fn quota_line(owner: &QuotaOwner, limits: &QuotaRates) -> String {
         let kind = if *kind == QuotaKind::User { "user-principal" } else { kind.name() };
         name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
     });
-    // The order of Java's hash map, which is at most three quarters full.
+    // Reproduce the iteration order of Java's hash map, whose load factor is at most 0.75.
     let buckets = (limits.len() * 4).div_ceil(3).next_power_of_two();
     let mut limits: Vec<_> = limits.iter().collect();
     limits.sort_by_key(|(key, _)| {

@@ -1,6 +1,7 @@
-//! `kafka-configs`: the flags of Kafka 4.4's tool, and the entities and changes that they name.
+//! `kafka-configs`: the flags of Kafka 4.4's tool, and the entities and changes that they specify.
 //!
-//! Standard output and exit codes are that tool's. Entities are sorted, where it prints them as a hash map holds them.
+//! Standard output and exit codes match Kafka's tool, except that entities are sorted instead of printed in hash map
+//! order.
 
 mod lines;
 
@@ -242,7 +243,7 @@ impl ConfigEntityType {
     }
 }
 
-// By hand, because a derived parser forgets the order between two flags.
+// Implemented by hand, because a derived parser loses the relative order of two different flags.
 impl Args for ConfigEntityNames {
     fn augment_args(command: Command) -> Command {
         let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::Append);

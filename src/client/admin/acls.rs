@@ -1,6 +1,6 @@
-//! ACLs: finding, creating and deleting them. A cluster without an authorizer refuses with `SecurityDisabled`.
+//! Describes, creates and deletes ACLs. A cluster without an authorizer rejects these requests with `SecurityDisabled`.
 //!
-//! An ACL with a resource type or an operation that this program does not know is left out of every result.
+//! An ACL whose resource type or operation is unknown to Ottla is omitted from all results.
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -14,13 +14,13 @@ use ottla_security::acl::{
     Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
 
-/// In a filter: every value of a field; every pattern that applies to the name.
+/// Filter codes: `ANY` matches every value of a field, and `MATCH` matches every pattern that applies to the name.
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
 const SUBJECT: &str = "ACLs";
 
 impl KafkaClient {
-    /// The ACLs that a filter finds.
+    /// Returns the ACLs that match a filter.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let filter = wire_filter(filter);
         let request = DescribeAclsRequest::default()
@@ -45,7 +45,7 @@ impl KafkaClient {
         described.await
     }
 
-    /// Creates ACLs; one that exists already is no error. If one is refused, the others may be created.
+    /// Creates ACLs. An ACL that already exists is not an error. If one is rejected, the others may still be created.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), ClientError> {
         let creations = acls.iter().map(|Acl { pattern, rule }| {
             AclCreation::default()
@@ -65,12 +65,13 @@ impl KafkaClient {
         created.await
     }
 
-    /// Deletes the ACLs that a filter finds, and returns them.
+    /// Deletes the ACLs that match a filter, and returns them.
     pub async fn delete_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         self.delete_acls_of(std::slice::from_ref(filter)).await
     }
 
-    /// As [`KafkaClient::delete_acls`], for several filters in one change. An ACL that two find is returned twice.
+    /// Like [`KafkaClient::delete_acls`], for several filters in one change. An ACL that matches two filters is
+    /// returned twice.
     pub async fn delete_acls_of(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, ClientError> {
         let request = DeleteAclsRequest::default().with_filters(filters.iter().map(wire_filter).collect());
         let deleted = self.call(Destination::Any, 1..=3, &request, |response| {

@@ -1,6 +1,6 @@
-//! The brokers and topics of a cluster, as Metadata tells them.
+//! A cluster's brokers and topics, as reported by the Metadata API.
 //!
-//! Invariant: every list is sorted, so an answer does not depend on the broker that gave it.
+//! Invariant: every list is sorted, so the result does not depend on which broker responded.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +22,12 @@ use ottla_security::acl::Operation;
 #[derive(Clone, Debug)]
 pub struct ClusterDescription {
     pub id: String,
-    /// The broker that takes requests for the controller. With a quorum of controllers it may be any broker.
+    /// The broker that accepts requests for the controller. With a controller quorum, this may be any broker.
     pub controller: Option<BrokerId>,
     pub brokers: Vec<BrokerDescription>,
 }
 
-/// A live broker, with its address on the listener of this client.
+/// A live broker, with its address on the listener that this client uses.
 #[derive(Clone, Debug)]
 pub struct BrokerDescription {
     pub id: BrokerId,
@@ -42,11 +42,11 @@ pub struct TopicDescription {
     pub name: String,
     pub is_internal: bool,
     pub partitions: Vec<PartitionDescription>,
-    /// What this client may do with the topic; empty unless it asked.
+    /// This client's authorized operations on the topic. Empty unless they were requested.
     pub operations: Vec<Operation>,
 }
 
-/// Whether partitions can be used, the worse the greater.
+/// Partition health, ordered so that a worse state compares greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ReplicationHealth {
     Healthy,
@@ -67,7 +67,7 @@ pub struct PartitionDescription {
 }
 
 impl KafkaClient {
-    /// The cluster's id and its live brokers. It needs no ACL.
+    /// Returns the cluster ID and the live brokers. Requires no ACL.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
         let MetadataResponse { cluster_id, controller_id, brokers, .. } = self.metadata(Some(&[])).await?;
         let brokers = brokers.into_iter().map(|broker| BrokerDescription {
@@ -85,8 +85,8 @@ impl KafkaClient {
         })
     }
 
-    /// Whether this client may do something with the cluster. The broker notes no refusal for a no. Without
-    /// Describe on the cluster the answer is always no.
+    /// Returns whether this client is authorized for an operation on the cluster. The broker records no refusal for a
+    /// negative result. Without Describe on the cluster, the result is always false.
     pub async fn may_on_cluster(&self, operation: Operation) -> Result<bool, ClientError> {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         let allowed = self.call(Destination::Any, 0..=1, &request, |response| {
@@ -96,12 +96,12 @@ impl KafkaClient {
         allowed.await
     }
 
-    /// The bytes of each replica on the disks of a broker. Needs Describe on the cluster.
+    /// Returns the size in bytes of each replica on a broker's disks. Requires Describe on the cluster.
     pub async fn replica_sizes(&self, broker: BrokerId) -> Result<BTreeMap<PartitionName, u64>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let described = self.call(Destination::Node(broker), 1..=4, &request, |response| {
             let subject = format_args!("the log directories of broker {broker}");
-            // Before version 3, a client that is denied is told of no directory.
+            // Before version 3, a client that is denied gets an empty list of directories.
             let is_denied = response.error_code == 0 && response.results.is_empty();
             let code = if is_denied { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code };
             Refusal::check(code, subject)?;
@@ -117,7 +117,7 @@ impl KafkaClient {
         described.await
     }
 
-    /// Those of the named topics that exist; `None`: all that this client may describe.
+    /// Describes those of the named topics that exist. With `None`, returns all topics that this client may describe.
     pub async fn describe_topics(
         &self,
         names: Option<&[&str]>,
@@ -149,17 +149,17 @@ impl TopicDescription {
         self.partitions.get(self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?)
     }
 
-    /// The health of its worst partition.
+    /// The health of the topic's least healthy partition.
     pub fn health(&self) -> ReplicationHealth {
         self.partitions.iter().map(PartitionDescription::health).max().unwrap_or(ReplicationHealth::Healthy)
     }
 
-    /// The fewest replicas of a partition; one that is being reassigned has more.
+    /// The smallest replica count of any partition. A partition that is being reassigned has more replicas.
     pub fn replication_factor(&self) -> usize {
         self.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0)
     }
 
-    /// True for Kafka's internal topics, and for those of services, such as `_schemas`. Lists hide them at first.
+    /// True for Kafka's internal topics and for service topics such as `_schemas`. Listings hide them by default.
     pub fn looks_internal(&self) -> bool {
         self.is_internal || self.name.starts_with('_')
     }
@@ -176,7 +176,7 @@ impl PartitionDescription {
 }
 
 impl ReplicationHealth {
-    /// The word that commands and pages show.
+    /// The label shown in command output and console pages.
     pub fn word(self) -> &'static str {
         ["healthy", "under-replicated", "offline"][self as usize]
     }
@@ -185,7 +185,7 @@ impl ReplicationHealth {
 fn topic(found: MetadataResponseTopic) -> TopicDescription {
     let mut partitions: Vec<_> = found.partitions.iter().map(partition).collect();
     partitions.sort_by_key(|partition| partition.index);
-    // Each operation has the bit of its number. A broker that was not asked sets the highest bit alone.
+    // An operation's code is its bit position. If operations were not requested, the broker sets only the highest bit.
     let is_allowed = |operation: &Operation| found.topic_authorized_operations & (1 << operation.code()) != 0;
     TopicDescription {
         operations: Operation::ALL_VALUES.iter().copied().filter(is_allowed).collect(),

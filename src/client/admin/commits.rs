@@ -1,6 +1,7 @@
-//! All that many groups have committed, with leader epochs and metadata: for copying and comparing it.
+//! Reads all committed offsets of many groups, with leader epochs and metadata, so that they can be copied and
+//! compared.
 //!
-//! Invariant: asking makes no group. Each group has an outcome of its own.
+//! Invariant: a query never creates a group. Each group succeeds or fails independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ use ottla_base::ids::Offset;
 
 const GROUPS_AT_ONCE: usize = 64;
 
-/// What a group has committed for a partition. Of a share group it is where the group continues.
+/// A group's committed offset for a partition. For a share group, this is the offset at which the group resumes.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct StoredCommit {
     pub offset: Offset,
@@ -29,26 +30,27 @@ pub struct StoredCommit {
     pub metadata: String,
 }
 
-/// What a group has committed, for the topics that the client may describe.
+/// A group's committed offsets, for the topics that the client may describe.
 pub type StoredCommits = BTreeMap<PartitionName, StoredCommit>;
 
-/// Where a share group continues in a partition of a copy.
+/// The position at which a share group resumes in a copy of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SharePosition {
     pub start: Offset,
-    /// Completed records after `start`, which are delivered again. If the source reports no lag, the most it can be.
+    /// The number of completed records after `start`, which will be redelivered. An upper bound if the source does not
+    /// report the lag.
     pub repeats: i64,
 }
 
-/// The positions of a share group. Kafka's start offset can lie far before the last acknowledgement, so a group without
-/// lag continues at the end.
+/// Returns a share group's positions. Kafka's start offset can be far behind the last acknowledgement, so a group with
+/// zero lag resumes at the end offset.
 pub async fn share_positions(
     client: &KafkaClient,
     group: &GroupListing,
 ) -> Result<BTreeMap<PartitionName, SharePosition>, ClientError> {
     debug_assert!(group.family == GroupFamily::Share);
     let times = client.offsets_of_group(group).await?.into_keys().map(|name| (name, LATEST)).collect();
-    // The ends are read first: a lag of 0 then covers everything below them.
+    // Read the end offsets first, so that a lag of 0 covers everything below them.
     let mut ends = client.offsets_at(&times, Visible::Everything).await;
     let mut positions = BTreeMap::new();
     for (name, kept) in client.offsets_of_group(group).await? {
@@ -63,9 +65,9 @@ pub async fn share_positions(
 }
 
 impl KafkaClient {
-    /// The commits of groups of any type, in the order of `groups`. A group that has offsets for one of the `stable`
-    /// topics in an open transaction fails with `UnstableOffsetCommit`; such offsets for other topics are left out.
-    /// A broker before Kafka 2.5 cannot tell, and its committed offsets count.
+    /// Returns the committed offsets of groups of any type, in the order of `groups`. A group that has offsets for one
+    /// of the `stable` topics in an open transaction fails with `UnstableOffsetCommit`; such offsets for other topics
+    /// are omitted. A broker before Kafka 2.5 cannot report pending offsets, so its committed offsets are used.
     pub async fn commits_of_groups(
         &self,
         groups: &[GroupListing],
@@ -86,7 +88,7 @@ impl KafkaClient {
             return Ok(positions.map(|(name, position)| (name, commit(position.start))).collect());
         }
         let request = OffsetFetchRequest::default().with_group_id(text(&group.id).into()).with_topics(None);
-        // From version 8 on, groups come in a list.
+        // Since version 8, the request takes a list of groups.
         let served = if stable.is_empty() { BTreeMap::new() } else { self.versions(Destination::Any).await? };
         let is_strict = served.get(&(ApiKey::OffsetFetch as i16)).is_some_and(|versions| versions.contains(&7));
         let request = request.with_require_stable(is_strict);
@@ -107,7 +109,7 @@ impl KafkaClient {
     }
 }
 
-/// The offsets in the response about one group.
+/// Extracts the offsets from the response for one group.
 pub(super) fn stored_commits(group: &str, response: &OffsetFetchResponse) -> Result<StoredCommits, Refusal> {
     Refusal::check(response.error_code, format_args!("group {group}"))?;
     let mut commits = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The settings of topics, brokers and groups: their values, where each comes from, and changes of single settings.
+//! Describes and incrementally alters the settings of topics, brokers and groups, including the source of each value.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,33 +16,33 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::{byte_size, time_span};
 
-/// A broker limits its response.
+/// Resources per request, because brokers limit the response size.
 const RESOURCES_A_REQUEST: usize = 500;
 
-/// Something that has settings.
+/// A resource that has settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConfigResource {
     Topic(String),
     Broker(BrokerId),
-    /// The defaults of all brokers. Only those that are set are described.
+    /// The cluster-wide broker defaults. Only those that are set are described.
     BrokerDefaults,
     /// The levels of a broker's loggers.
     BrokerLoggers(BrokerId),
     /// A group has settings whether or not it exists.
     Group(String),
-    /// A subscription to the metrics of clients (KIP-714).
+    /// A client metrics subscription (KIP-714).
     ClientMetrics(String),
 }
 
 /// One setting of a [`ConfigResource`].
 #[derive(Clone, Debug)]
 pub struct ConfigDescription {
-    /// The setting's own name, and the value that holds.
+    /// The setting's own name and its effective value.
     pub effective: ConfigValue,
     pub is_read_only: bool,
-    /// A sensitive value is never told.
+    /// A sensitive value is never returned.
     pub is_sensitive: bool,
-    /// All values that could hold, the strongest first.
+    /// All values that could apply, highest precedence first.
     pub synonyms: Vec<ConfigValue>,
 }
 
@@ -60,7 +60,7 @@ pub enum ConfigSource {
     Topic,
     Broker,
     BrokerDefaults,
-    /// The broker's file of settings.
+    /// The broker's configuration file.
     Static,
     Default,
     Unknown,
@@ -69,15 +69,15 @@ pub enum ConfigSource {
     ClientMetrics,
 }
 
-/// A change of one setting.
+/// A change to one setting.
 #[derive(Clone, Debug)]
 pub struct ConfigChange {
     pub name: String,
-    /// `None` deletes the value, so that the next synonym holds.
+    /// `None` deletes the value, so that the next synonym takes effect.
     pub value: Option<String>,
 }
 
-/// A change of a setting that is a list. Neither does anything when it is repeated.
+/// A change to a list-valued setting. Both operations are idempotent.
 #[derive(Clone, Copy, Debug)]
 pub enum ListChange {
     Append = 2,
@@ -98,8 +98,9 @@ impl KafkaClient {
         described.await
     }
 
-    /// The settings of many topics in one request, sorted by topic. A topic is left out if it does not exist, or if
-    /// this client may not see its settings. A broker limits its response, so name a thousand topics at most.
+    /// Describes the settings of many topics in one request, sorted by topic. A topic is omitted if it does not exist,
+    /// or if this client may not describe its settings. Brokers limit the response size, so pass at most a thousand
+    /// topics.
     pub async fn describe_topic_configs(
         &self,
         topics: &[String],
@@ -118,8 +119,8 @@ impl KafkaClient {
         described.await
     }
 
-    /// The settings of many topics or groups, in the order of `resources`. Each has an outcome of its own, so that one
-    /// which is denied or gone can be told from one without settings.
+    /// Describes the settings of many topics or groups, in the order of `resources`. Each has its own result, so that a
+    /// denied or deleted resource can be distinguished from one without settings.
     pub async fn describe_many_configs(
         &self,
         resources: &[ConfigResource],
@@ -138,7 +139,8 @@ impl KafkaClient {
         Ok(found)
     }
 
-    /// The names of the resources of the same type as `like`; of groups, those that have settings. Needs Kafka 4.1.
+    /// Lists the names of the resources of the same type as `like`. Groups are listed only if they have settings.
+    /// Requires Kafka 4.1.
     pub async fn list_config_resources(&self, like: &ConfigResource) -> Result<Vec<String>, ClientError> {
         let request = ListConfigResourcesRequest::default().with_resource_types(vec![like.code()]);
         let listed = self.call(Destination::Any, 1..=1, &request, |response| {
@@ -148,7 +150,7 @@ impl KafkaClient {
         listed.await
     }
 
-    /// Makes all the changes or none, and leaves the other settings as they are.
+    /// Applies the changes atomically, and leaves the other settings unchanged.
     pub async fn alter_configs(
         &self,
         of: &ConfigResource,
@@ -166,7 +168,7 @@ impl KafkaClient {
         self.alter(of, changes.collect(), validate_only).await
     }
 
-    /// Adds `items`, with commas between them, to the list `name`, or takes them out. Its other items stay.
+    /// Adds the comma-separated `items` to the list setting `name`, or removes them from it. Other items are kept.
     pub async fn alter_list(
         &self,
         of: &ConfigResource,
@@ -199,7 +201,7 @@ impl KafkaClient {
 }
 
 impl ConfigResource {
-    /// The name in requests: empty for the defaults of brokers.
+    /// The resource name used in requests. Empty for the broker defaults.
     pub fn name(&self) -> String {
         match self {
             ConfigResource::Topic(name) | ConfigResource::Group(name) | ConfigResource::ClientMetrics(name) => {
@@ -232,7 +234,7 @@ impl ConfigResource {
         }
     }
 
-    /// Only a broker itself knows its file of settings.
+    /// A broker's own settings are requested from that broker, because only it knows its configuration file.
     fn destination(&self) -> Destination<'static> {
         match self {
             ConfigResource::Broker(id) | ConfigResource::BrokerLoggers(id) => Destination::Node(*id),
@@ -255,7 +257,7 @@ impl fmt::Display for ConfigResource {
 }
 
 impl ConfigValue {
-    /// What a long number of milliseconds or bytes means, such as `7 d`, `1.0 GiB` or `no limit`.
+    /// A human-readable form of a large number of milliseconds or bytes, such as `7 d`, `1.0 GiB` or `no limit`.
     pub fn meaning(&self) -> Option<String> {
         let number: i64 = self.value.as_ref()?.trim().parse().ok()?;
         match (self.name.rsplit('.').next()?, number) {
@@ -284,7 +286,7 @@ impl ConfigSource {
         }
     }
 
-    /// The word that Ottla's commands and pages show.
+    /// The label shown in Ottla's command output and console pages.
     pub fn word(self) -> &'static str {
         match self {
             ConfigSource::Topic => "topic",

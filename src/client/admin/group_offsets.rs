@@ -1,4 +1,4 @@
-//! The offsets of a whole classic, consumer or streams group, for a client that is not a member.
+//! Reads and changes the offsets of a classic, consumer or streams group, from a client that is not a member.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +16,21 @@ use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 
-/// Where a group stands in a partition.
+/// A group's position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeptOffset {
     /// The committed offset, or the start offset of a share group.
     pub offset: Offset,
     pub leader_epoch: Option<i32>,
-    /// The records that a share group has yet to complete; from Kafka 4.2 on.
+    /// The number of records that a share group has yet to complete. Reported since Kafka 4.2.
     pub share_lag: Option<i64>,
 }
 
-/// The outcome of a change for each of its partitions. A coordinator may accept some and refuse others.
+/// The per-partition result of a change. A coordinator may accept some partitions and reject others.
 pub type PartitionCodes = BTreeMap<PartitionName, ErrorCode>;
 
 impl KafkaClient {
-    /// All that a group has committed, for the topics that this client may describe.
+    /// Returns all of a group's committed offsets, for the topics that this client may describe.
     pub async fn group_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
         Ok(self.committed_offsets(group).await?.into_iter().map(|(name, kept)| (name, kept.offset)).collect())
     }
@@ -38,7 +38,7 @@ impl KafkaClient {
     /// As [`KafkaClient::group_offsets`], with the leader epochs.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, KeptOffset>, ClientError> {
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
-        // From version 8 on, groups come in a list.
+        // Since version 8, the request takes a list of groups.
         let commits = self.call(coordinator(group), 2..=7, &request, |response| stored_commits(group, &response));
         let kept = |it: StoredCommit| KeptOffset { offset: it.offset, leader_epoch: it.leader_epoch, share_lag: None };
         Ok(commits.await?.into_iter().map(|(name, commit)| (name, kept(commit))).collect())
@@ -83,7 +83,7 @@ impl KafkaClient {
         altered.await
     }
 
-    /// Deletes committed offsets. Those of a topic that a member reads get `GroupSubscribedToTopic`.
+    /// Deletes committed offsets. Partitions of a topic that a member is consuming fail with `GroupSubscribedToTopic`.
     pub async fn delete_offsets(&self, group: &str, names: &[PartitionName]) -> Result<PartitionCodes, ClientError> {
         let partition =
             |name: &PartitionName| OffsetDeleteRequestPartition::default().with_partition_index(name.partition);
@@ -107,7 +107,7 @@ pub(super) fn coordinator(group: &str) -> Destination<'_> {
     Destination::Coordinator(CoordinatorType::Group, group)
 }
 
-/// The code of each partition that was `asked` about. One that a retry may mend refuses the whole response.
+/// Returns the error code of each partition in `asked`. A retriable error fails the whole response.
 pub(super) fn partition_codes<'a>(
     group: &str,
     requested: &[PartitionName],

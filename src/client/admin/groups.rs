@@ -1,7 +1,7 @@
-//! Groups, seen from outside: which exist, their members and assignments, and their deletion.
+//! Group administration: lists groups, describes their members and assignments, and deletes them.
 //!
-//! A coordinator is asked with ConsumerGroupDescribe (KIP-848) first. What it does not describe so, because the group
-//! is classic or the broker is older than Kafka 4, is asked for with DescribeGroups.
+//! The coordinator is queried with ConsumerGroupDescribe (KIP-848) first. Groups that this does not describe, because
+//! they are classic or the broker is older than Kafka 4, are then queried with DescribeGroups.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ use ottla_wire::primitives::Cursor;
 const GROUPS_A_REQUEST: usize = 500;
 /// The protocol type of consumers.
 const CONSUMER: &str = "consumer";
-/// What a client is told about a group that it may not see.
+/// The errors that a client gets for a group that it may not describe.
 const DENIALS: &[ErrorCode] = &[ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed];
 
-/// The type of a group: the protocol by which its members get their work.
+/// The group type, which is the protocol by which members get their assignments.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum GroupFamily {
@@ -56,10 +56,10 @@ pub struct GroupListing {
 pub struct GroupMembership {
     pub listing: GroupListing,
     pub is_classic: bool,
-    /// Kafka's name, such as `PreparingRebalance`.
+    /// The state as Kafka names it, such as `PreparingRebalance`.
     pub state: String,
     pub assignor: String,
-    /// The epoch of the group, and that of its target assignment. A classic group has none.
+    /// The group epoch and the target assignment epoch. `None` for a classic group.
     pub epochs: Option<(i32, i32)>,
     /// Sorted by id.
     pub members: Vec<MemberDescription>,
@@ -72,13 +72,14 @@ pub struct MemberDescription {
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
-    /// True unless the member is known to speak the protocol of KIP-848.
+    /// True unless the member is known to use the KIP-848 protocol.
     pub is_classic: bool,
-    /// A member of a classic group has none.
+    /// The member epoch. `None` in a classic group.
     pub epoch: Option<i32>,
-    /// Sorted; empty for a member that is no consumer. In a streams group: what its active tasks read.
+    /// The assigned partitions, sorted. Empty for a member that is not a consumer. In a streams group, these are the
+    /// partitions that the member's active tasks read.
     pub assignment: Vec<PartitionName>,
-    /// What a member of a consumer group is to get; sorted.
+    /// The target assignment of a consumer group member, sorted.
     pub target: Vec<PartitionName>,
 }
 
@@ -88,9 +89,10 @@ impl KafkaClient {
         Ok(self.list_group_states().await?.into_iter().map(|(group, _)| group).collect())
     }
 
-    /// As [`KafkaClient::list_groups`], each with Kafka's name of its state: `Unknown` before Kafka 2.6.
+    /// Like [`KafkaClient::list_groups`], with each group's state as Kafka names it. The state is `Unknown` before
+    /// Kafka 2.6.
     pub async fn list_group_states(&self) -> Result<Vec<(GroupListing, String)>, ClientError> {
-        // Each attempt asks for the brokers again, because one of them may be gone.
+        // Each attempt fetches the broker list again, because a broker may have left the cluster.
         self.retry(|| self.list_groups_once()).await
     }
 
@@ -114,7 +116,8 @@ impl KafkaClient {
         described.await
     }
 
-    /// Many groups in few requests, sorted by id. A group is left out if it is gone, or if this client may not see it.
+    /// Describes many groups in few requests, sorted by ID. A group is omitted if it was deleted, or if this client may
+    /// not describe it.
     pub async fn describe_groups(&self, groups: &[GroupListing]) -> Result<Vec<GroupMembership>, ClientError> {
         let mut by_coordinator: BTreeMap<BrokerId, Vec<&str>> = BTreeMap::new();
         for group in groups {
@@ -125,7 +128,7 @@ impl KafkaClient {
             for ids in ids.chunks(GROUPS_A_REQUEST) {
                 match self.describe_at(*coordinator, ids, DENIALS).await {
                     Ok(found) => described.extend(found),
-                    // Some of them have moved since they were listed.
+                    // Some of the groups have moved to another coordinator since they were listed.
                     Err(error) if is_retriable(error.code()) => {
                         for id in ids {
                             described.extend(self.retry(|| self.describe_group_once(id, DENIALS)).await?);
@@ -176,7 +179,7 @@ impl KafkaClient {
         Ok(self.describe_at(coordinator, &[id], hidden).await?.pop())
     }
 
-    /// `None` if it is refused with one of the `hidden` codes.
+    /// Finds a group's coordinator. Returns `None` if the request is rejected with one of the `hidden` codes.
     async fn coordinator_of(&self, id: &str, hidden: &[ErrorCode]) -> Result<Option<BrokerId>, ClientError> {
         let request = FindCoordinatorRequest::default().with_key(text(id));
         let coordinator = self.attempt(Destination::Any, 1..=3, &request, |response| {
@@ -185,7 +188,7 @@ impl KafkaClient {
         coordinator.await
     }
 
-    /// Asks one coordinator, once. The groups that it refuses with one of the `hidden` codes are left out.
+    /// Queries one coordinator, without retries. Groups that it rejects with one of the `hidden` codes are omitted.
     async fn describe_at(
         &self,
         coordinator: BrokerId,
@@ -233,19 +236,19 @@ impl KafkaClient {
 impl GroupFamily {
     pub const ALL: [GroupFamily; 4] = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
 
-    /// Kafka's name, in small letters.
+    /// Kafka's name for the group type, in lowercase.
     pub fn name(self) -> &'static str {
         ["classic", "consumer", "share", "streams"][self as usize]
     }
 
-    /// The type of this name, in any case.
+    /// Parses the name of a group type, ignoring case.
     pub fn named(name: &str) -> Option<GroupFamily> {
         GroupFamily::ALL.into_iter().find(|family| family.name().eq_ignore_ascii_case(name))
     }
 }
 
 impl GroupListing {
-    /// A group that is not classic, whose protocol type is the name of its type.
+    /// Creates the listing of a non-classic group, whose protocol type is the name of its group type.
     pub(super) fn of(family: GroupFamily, id: &str, coordinator: BrokerId) -> GroupListing {
         GroupListing { id: id.to_owned(), coordinator, protocol_type: family.name().to_owned(), family }
     }
@@ -256,7 +259,8 @@ impl GroupListing {
     }
 }
 
-/// A broker has no group of a type that it does not serve, and says "not found" of a group of another type.
+/// Maps two errors to `None`: a broker has no groups of a type that it does not support, and it reports "not found" for
+/// a group of another type.
 fn unless_unserved(described: Result<GroupMembership, ClientError>) -> Result<Option<GroupMembership>, ClientError> {
     match described {
         Err(error) if matches!(error.code(), ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => Ok(None),
@@ -264,7 +268,7 @@ fn unless_unserved(described: Result<GroupMembership, ClientError>) -> Result<Op
     }
 }
 
-/// False for one of the `hidden` codes; every other error is refused.
+/// Returns false for one of the `hidden` codes, and fails for any other error.
 fn is_told(code: i16, group: &str, hidden: &[ErrorCode]) -> Result<bool, Refusal> {
     if hidden.contains(&ErrorCode::from_code(code)) {
         return Ok(false);

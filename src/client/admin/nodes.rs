@@ -1,6 +1,6 @@
-//! The nodes of a cluster: its quorum, and the removal of voters and brokers.
+//! Cluster node administration: describes the quorum, and removes voters and brokers.
 //!
-//! Invariant: a removal of what is not there succeeds, so that it can be repeated after a lost response.
+//! Invariant: removing a node that is not present succeeds, so a removal can be retried after a lost response.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use ottla_base::ids::{BrokerId, KafkaUuid};
 /// A member of Kafka's quorum fetches twice a second.
 const MEMBER_SILENCE_MS: i64 = 5000;
 
-/// What DescribeQuorum tells.
+/// The result of DescribeQuorum.
 #[derive(Clone, Default, Debug)]
 pub struct QuorumDescription {
     pub facts: QuorumDiagnostics,
@@ -28,7 +28,7 @@ pub struct QuorumDescription {
 }
 
 impl KafkaClient {
-    /// The quorum as its leader sees it, asked through the broker `to`. Needs Describe on the cluster.
+    /// Describes the quorum as its leader sees it, by way of the broker `to`. Requires Describe on the cluster.
     pub async fn describe_quorum(&self, to: Destination<'_>) -> Result<QuorumDescription, ClientError> {
         const SUBJECT: &str = "the quorum";
         let topic = TopicData::default().with_topic_name(text("__cluster_metadata").into());
@@ -67,7 +67,7 @@ impl KafkaClient {
         Ok(QuorumDescription { facts: QuorumDiagnostics { leader, epoch, high_watermark, members }, directories })
     }
 
-    /// Takes a voter out of a dynamic quorum. Needs Alter on the cluster.
+    /// Removes a voter from a dynamic quorum. Requires Alter on the cluster.
     pub async fn remove_voter(&self, id: BrokerId, directory: KafkaUuid) -> Result<(), ClientError> {
         let request = RemoveRaftVoterRequest::default().with_cluster_id(None);
         let request = request.with_voter_id(id.0).with_voter_directory_id(directory.into());
@@ -78,7 +78,7 @@ impl KafkaClient {
         removed.await
     }
 
-    /// Takes a broker out of the cluster. Needs Alter on the cluster.
+    /// Removes a broker from the cluster. Requires Alter on the cluster.
     pub async fn unregister_broker(&self, id: BrokerId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(id.0.into());
         let removed = self.call(Destination::Any, 0..=0, &request, |response| match response.error_code {

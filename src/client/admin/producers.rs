@@ -1,4 +1,5 @@
-//! Open transactions by Kafka's own APIs (KIP-664): as the leaders hold them, and as the coordinators know them.
+//! Describes open transactions with Kafka's own APIs (KIP-664), as seen by partition leaders and by transaction
+//! coordinators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 
-/// A producer that the leader of a partition remembers.
+/// A producer whose state is tracked by a partition leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionProducer {
     pub id: ProducerId,
@@ -25,18 +26,19 @@ pub struct PartitionProducer {
     pub transaction_start: Option<Offset>,
 }
 
-/// What a coordinator knows of a producer's transaction.
+/// A producer's transaction, as seen by its coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatedTransaction {
     pub transactional_id: String,
-    /// Kafka's name, such as `Ongoing` or `CompleteCommit`.
+    /// The state as Kafka names it, such as `Ongoing` or `CompleteCommit`.
     pub state: String,
-    /// Those that it has not ended in yet.
+    /// The partitions in which the transaction has not ended yet.
     pub partitions: BTreeSet<PartitionName>,
 }
 
 impl KafkaClient {
-    /// The producers of some partitions, with one request to each leader. Needs Read on their topics, and Kafka 2.8.
+    /// Describes the producers of the given partitions, with one request per leader. Requires Read on their topics, and
+    /// Kafka 2.8.
     pub async fn describe_producers(
         &self,
         partitions: Vec<PartitionName>,
@@ -62,12 +64,13 @@ impl KafkaClient {
         described.await.into_iter().map(|(name, outcome)| (name, outcome.result)).collect()
     }
 
-    /// The transactions of these producers, of the transactional ids that this client may describe. Needs Kafka 3.0.
+    /// Returns the transactions of these producers, limited to the transactional IDs that this client may describe.
+    /// Requires Kafka 3.0.
     pub async fn transactions_of(
         &self,
         producers: &[ProducerId],
     ) -> Result<BTreeMap<ProducerId, CoordinatedTransaction>, ClientError> {
-        // A broker takes an empty list for all producers.
+        // A broker interprets an empty list as all producers.
         if producers.is_empty() {
             return Ok(BTreeMap::new());
         }

@@ -12,7 +12,7 @@ use crate::error::{ClientError, Refusal};
 use crate::routes::Destination;
 use crate::text::text;
 
-/// What a quota tells clients apart by.
+/// The entity type by which a quota identifies clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum QuotaKind {
     User,
@@ -20,12 +20,12 @@ pub enum QuotaKind {
     Ip,
 }
 
-/// The clients that quotas apply to: a user, a client id, both, or an IP address. A name that is `None` is the default
-/// for all that have no quota of their own.
+/// The entity that quotas apply to: a user, a client ID, both, or an IP address. A name of `None` is the default
+/// entity, which covers all clients without a quota of their own.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct QuotaOwner(pub BTreeMap<QuotaKind, Option<String>>);
 
-/// The limits that are set for one owner, by their keys.
+/// The limits that are set for one entity, by quota key.
 pub type QuotaRates = BTreeMap<String, f64>;
 
 impl KafkaClient {
@@ -39,7 +39,7 @@ impl KafkaClient {
         described.await
     }
 
-    /// Sets limits, and removes those that are `None`: all or none of them. The others stay as they are.
+    /// Atomically sets the given limits and removes those that are `None`. Other limits are unchanged.
     pub async fn alter_quotas(&self, owner: &QuotaOwner, changes: &[(&str, Option<f64>)]) -> Result<(), ClientError> {
         let entity = owner.0.iter().map(|(kind, name)| {
             EntityData::default().with_entity_type(text(kind.name())).with_entity_name(name.as_deref().map(text))
@@ -60,19 +60,19 @@ impl KafkaClient {
 impl QuotaKind {
     pub const ALL: [QuotaKind; 3] = [QuotaKind::User, QuotaKind::ClientId, QuotaKind::Ip];
 
-    /// The name in requests.
+    /// The entity type as written in requests.
     pub fn name(self) -> &'static str {
         ["user", "client-id", "ip"][self as usize]
     }
 
-    /// The name in a sentence.
+    /// The entity type as written in messages for users.
     pub fn noun(self) -> &'static str {
         ["user", "client ID", "IP address"][self as usize]
     }
 }
 
 impl QuotaOwner {
-    /// The keys of the limits that it can have.
+    /// The quota keys that are valid for this entity.
     pub fn keys(&self) -> &'static [&'static str] {
         match self.0.contains_key(&QuotaKind::Ip) {
             true => &["connection_creation_rate"],
@@ -81,7 +81,7 @@ impl QuotaOwner {
     }
 }
 
-/// `user alice with the default client ID`.
+/// Formats the entity as, for example, `user alice with the default client ID`.
 impl fmt::Display for QuotaOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = self.0.iter().map(|(kind, name)| match name {
@@ -92,7 +92,7 @@ impl fmt::Display for QuotaOwner {
     }
 }
 
-/// `None` for a kind of owner that Kafka does not have.
+/// Returns `None` for an entity type that Kafka does not define.
 fn entry(found: &DescribedEntry) -> Option<(QuotaOwner, QuotaRates)> {
     let parts = found.entity.iter().map(|part| {
         let kind = QuotaKind::ALL.into_iter().find(|kind| kind.name() == part.entity_type.as_str())?;

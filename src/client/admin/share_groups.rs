@@ -24,7 +24,7 @@ use ottla_base::ids::{BrokerId, Offset};
 use ottla_wire::bridge;
 
 impl KafkaClient {
-    /// Where a group of any type stands, for the topics that this client may describe.
+    /// Returns the offsets of a group of any type, for the topics that this client may describe.
     pub async fn offsets_of_group(
         &self,
         group: &GroupListing,
@@ -62,7 +62,7 @@ impl KafkaClient {
         described.await
     }
 
-    /// Sets start offsets of a share group without members. It forgets which records it has delivered.
+    /// Sets the start offsets of a share group that has no members. The group forgets which records it has delivered.
     pub async fn alter_share_offsets(
         &self,
         group: &str,
@@ -108,7 +108,7 @@ impl KafkaClient {
         deleted.await
     }
 
-    /// Asks one coordinator, once.
+    /// Describes a share group by querying one coordinator, without retries.
     pub(super) async fn describe_share_group(&self, at: BrokerId, id: &str) -> Result<GroupMembership, ClientError> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(id))]);
         let described = self.attempt(Destination::Node(at), 1..=1, &request, |response| {

@@ -1,6 +1,7 @@
-//! The members of a streams group (KIP-1071), by version 0 of StreamsGroupDescribe, which the protocol crate lacks.
+//! Describes the members of a streams group (KIP-1071) with StreamsGroupDescribe version 0, which the protocol crate
+//! lacks.
 //!
-//! Invariant: a response has passed the guard before it is read here, so its counts fit its bytes.
+//! Invariant: a response has passed the guard before it is decoded here, so its element counts fit within its size.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +19,10 @@ use ottla_base::ids::BrokerId;
 use ottla_wire::Malformed;
 use ottla_wire::primitives::{Cursor, put_length};
 
-/// The request, about one group.
+/// A StreamsGroupDescribe request for one group.
 struct StreamsGroupRequest(String);
 
-/// What the response says of its first group.
+/// The first group in a StreamsGroupDescribe response.
 #[derive(Default, Debug)]
 struct StreamsGroupResponse {
     error_code: i16,
@@ -34,11 +35,11 @@ struct StreamsGroupResponse {
 /// Reads the fields of a flexible version.
 struct FlexibleFields<'a>(Cursor<'a>);
 
-/// The topics that each subtopology reads, by its id.
+/// The source topics of each subtopology, keyed by subtopology ID.
 type SubtopologySources = BTreeMap<String, Vec<String>>;
 
 impl KafkaClient {
-    /// Asks one coordinator, once.
+    /// Describes a streams group by querying one coordinator, without retries.
     pub(super) async fn describe_streams_group(&self, at: BrokerId, id: &str) -> Result<GroupMembership, ClientError> {
         let request = StreamsGroupRequest(id.to_owned());
         let described = self.attempt(Destination::Node(at), 0..=0, &request, |group| {
@@ -127,7 +128,7 @@ impl FlexibleFields<'_> {
         Ok(())
     }
 
-    /// The partitions of each subtopology.
+    /// Reads the partitions of the active tasks of each subtopology.
     fn active_tasks(&mut self) -> Result<Vec<(String, Vec<i32>)>, Malformed> {
         let mut tasks = || self.structures(|fields| Ok((fields.text()?, fields.list(|fields| fields.0.i32())?)));
         let active = tasks()?;
@@ -140,7 +141,7 @@ impl FlexibleFields<'_> {
         Ok((self.text()?, self.text()?))
     }
 
-    /// Null is empty.
+    /// Reads a string, treating null as empty.
     fn text(&mut self) -> Result<String, Malformed> {
         Ok(self.optional_text()?.unwrap_or_default())
     }
@@ -150,7 +151,7 @@ impl FlexibleFields<'_> {
         Ok(Some(String::from_utf8_lossy(self.0.take(length)?).into_owned()))
     }
 
-    /// Null is empty.
+    /// Reads an array, treating null as empty.
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
         (0..self.0.length(true)?.unwrap_or(0)).map(|_| item(self)).collect()
     }
@@ -163,7 +164,7 @@ impl FlexibleFields<'_> {
         (self.0.i8()? >= 0).then(|| self.structure(read)).transpose()
     }
 
-    /// Skips the tagged fields at its end.
+    /// Reads a structure and skips its trailing tagged fields.
     fn structure<T>(&mut self, read: impl Fn(&mut Self) -> Result<T, Malformed>) -> Result<T, Malformed> {
         let value = read(self)?;
         for _ in 0..self.0.unsigned_varint()? {
@@ -211,7 +212,7 @@ impl Decodable for StreamsGroupResponse {
     }
 }
 
-// `Request` demands both directions of both messages.
+// `Request` requires both messages to be encodable and decodable.
 impl Decodable for StreamsGroupRequest {
     fn decode<B: ByteBuf>(_: &mut B, _: i16) -> anyhow::Result<StreamsGroupRequest> {
         Err(anyhow!("internal error: request decoding is not implemented in the client"))

@@ -1,6 +1,6 @@
-//! Users with SCRAM credentials (KIP-554): listing them, setting and deleting their passwords.
+//! SCRAM credentials (KIP-554): lists users, and sets and deletes their passwords.
 //!
-//! Invariant: a password does not travel. The client sends what it derives from it with a random salt.
+//! Invariant: a password is never sent over the network. The client sends a value derived from it with a random salt.
 
 use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -23,11 +23,11 @@ use ottla_security::scram::{ITERATIONS_MAX, ScramMechanism};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UserDescription {
     pub name: String,
-    /// Each mechanism that the user can log in with, and its iterations.
+    /// Each mechanism that the user can authenticate with, and its iteration count.
     pub credentials: Vec<(ScramMechanism, i32)>,
 }
 
-/// A change of one credential of a user.
+/// A change to one of a user's credentials.
 #[derive(Clone, Debug)]
 pub enum UserChange {
     Set { user: String, mechanism: ScramMechanism, iterations: i32, password: Secret },
@@ -35,13 +35,13 @@ pub enum UserChange {
 }
 
 impl KafkaClient {
-    /// Some users, or with `None` all, in the order of their names. A user without a credential is left out.
+    /// Describes the given users, or all users for `None`, sorted by name. A user without credentials is omitted.
     pub async fn describe_users(&self, users: Option<&[&str]>) -> Result<Vec<UserDescription>, ClientError> {
-        // A broker takes an empty list for all users.
+        // A broker interprets an empty list as all users.
         if users.is_some_and(<[&str]>::is_empty) {
             return Ok(Vec::new());
         }
-        // Null also means all, but Kafka 3.9 then closes the connection of a client that it denies.
+        // Null also means all users, but Kafka 3.9 then closes the connection if it denies the request.
         let names = users.unwrap_or_default().iter().map(|user| UserName::default().with_name(text(user)));
         let request = DescribeUserScramCredentialsRequest::default().with_users(Some(names.collect()));
         let described = self.call(Destination::Any, 0..=0, &request, |response| {
@@ -70,15 +70,15 @@ impl KafkaClient {
         described.await
     }
 
-    /// Makes the changes in one request, which may name each user once. If one is refused, the others may be made.
-    /// Deriving a key takes some milliseconds of the calling thread.
+    /// Applies the changes in one request, which may name each user only once. If one change is rejected, the others
+    /// may still be applied. Deriving a key blocks the calling thread for a few milliseconds.
     pub async fn alter_users(&self, changes: &[UserChange]) -> Result<(), ClientError> {
         let mut request = AlterUserScramCredentialsRequest::default();
         for change in changes {
             match change {
                 UserChange::Set { user, mechanism, iterations, password } => {
                     let salt = Bytes::from(self.env().random_text());
-                    // The broker refuses more iterations, so they are not worth computing.
+                    // The broker rejects a higher iteration count, so there is no point in computing more.
                     let salted = mechanism.salted_password(&password.0, &salt, ITERATIONS_MAX.min(*iterations));
                     let upsertion = ScramCredentialUpsertion::default()
                         .with_name(text(user))

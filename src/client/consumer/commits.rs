@@ -27,7 +27,7 @@ impl ConsumerCore {
         Destination::Coordinator(CoordinatorType::Group, &self.settings.group)
     }
 
-    /// Commits the offsets that `due` names, if the consumer commits itself. What fails stays owed.
+    /// Commits the offsets that `due` selects, if auto-commit is enabled. Offsets that fail to commit remain pending.
     pub async fn auto_commit(&self, client: &KafkaClient, due: fn(&PartitionCursor) -> Option<Offset>) {
         if self.settings.commits_itself {
             let _turn = self.turn.lock().await;
@@ -35,7 +35,8 @@ impl ConsumerCore {
         }
     }
 
-    /// Commits as the member that the consumer is, or as none. The caller has the turn.
+    /// Commits offsets as the current group member, or as a non-member if the consumer has not joined. The caller must
+    /// hold the `turn` lock.
     pub async fn commit(
         &self,
         client: &KafkaClient,
@@ -64,7 +65,7 @@ impl ConsumerCore {
             request.member_id = text(if state.generation.is_some() { &state.member_id } else { "" });
         }
         let committed = client.call(self.coordinator(), 2..=8, &request, |response| {
-            // A partition that does not exist is no reason to try again: a deleted topic would hold up every rebalance.
+            // Do not retry for an unknown partition: a deleted topic would delay every rebalance.
             let mut unknown = Ok(());
             for topic in &response.topics {
                 for result in &topic.partitions {
@@ -90,7 +91,7 @@ impl ConsumerCore {
         Ok(())
     }
 
-    /// What the group has committed; partitions without an offset are left out.
+    /// Returns the group's committed offsets. Partitions without an offset are omitted.
     pub async fn committed(
         &self,
         partitions: &[PartitionName],
@@ -121,7 +122,7 @@ impl ConsumerCore {
     }
 }
 
-/// The offset that `chosen` names in each partition.
+/// Returns the offset that `chosen` selects for each partition.
 pub(super) fn positions(
     core: &ConsumerCore,
     chosen: fn(&PartitionCursor) -> Option<Offset>,

@@ -1,6 +1,6 @@
-//! What the members of a group tell each other through the coordinator, and the range assignor. Pure.
+//! The embedded consumer protocol, which group members exchange through the coordinator, and the range assignor. Pure.
 //!
-//! Both messages are written in version 0. Later versions only append fields, so any version is read.
+//! Both messages are written in version 0. Later versions only append fields, so any version can be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub(super) fn subscribed(bytes: &[u8]) -> Option<BTreeSet<String>> {
     (0..cursor.i32().ok()?).map(|_| string(&mut cursor)).collect()
 }
 
-/// `ConsumerProtocolAssignment`, of partitions in their order.
+/// Encodes a `ConsumerProtocolAssignment` from sorted partitions.
 pub(super) fn assignment(partitions: &[PartitionName]) -> Bytes {
     message(by_topic(partitions).count(), |out| {
         for (topic, names) in by_topic(partitions) {
@@ -32,7 +32,8 @@ pub(super) fn assignment(partitions: &[PartitionName]) -> Bytes {
     })
 }
 
-/// The partitions of an [`assignment`]; `None` if it is malformed. A member that the leader left out gets no bytes.
+/// Decodes the partitions of an [`assignment`], or returns `None` if it is malformed. A member that the leader omitted
+/// gets an empty byte string.
 pub(super) fn assigned(bytes: &[u8]) -> Option<BTreeSet<PartitionName>> {
     let mut cursor = Cursor::new(bytes);
     let mut partitions = BTreeSet::new();
@@ -49,7 +50,7 @@ pub(super) fn assigned(bytes: &[u8]) -> Option<BTreeSet<PartitionName>> {
     Some(partitions)
 }
 
-/// Divides each topic into one range for each of its subscribers; the first get the longer ones.
+/// Divides each topic into one range per subscriber. The first subscribers get the longer ranges.
 pub(super) fn assign_ranges(
     members: &BTreeMap<String, BTreeSet<String>>,
     partition_counts: &BTreeMap<String, usize>,
@@ -68,7 +69,7 @@ pub(super) fn assign_ranges(
     members.keys().cloned().zip(shares).collect()
 }
 
-/// The version, a list, and no user data.
+/// Encodes a message: the version, an array, and null user data.
 fn message(count: usize, put_items: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);

@@ -1,8 +1,8 @@
-//! The task that looks up positions and starts fetches, whenever a read waits for records.
+//! The task that looks up positions and starts fetches whenever a read is waiting for records.
 //!
-//! Invariants: a leader has one fetch of this consumer at a time, and delays no other leader. A response is taken in
-//! only for a partition that still stands where it was asked for. Nothing is retried here: a partition that failed
-//! rests for a moment, and is then asked for again by the read that waits.
+//! Invariants: the consumer has at most one fetch in flight per leader, and one leader never delays another. A response
+//! is accepted only for a partition that is still at the requested offset. Nothing is retried here: a partition that
+//! failed backs off briefly, and the waiting read then requests it again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::retry::{RetryPolicy, is_retriable};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 
-/// Of one response, for all its partitions.
+/// The maximum size of one response, across all its partitions.
 const RESPONSE_BYTES: i32 = 2 << 20;
-/// How long a partition rests after an error.
+/// How long a partition backs off after an error.
 pub(super) const REST: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(core: Arc<ConsumerCore>) {
@@ -43,7 +43,7 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
     }
 }
 
-/// The chosen partitions that are not resting; none during a rebalance.
+/// Returns the selected partitions that are not backing off. Returns none during a rebalance.
 fn due(core: &ConsumerCore, is_chosen: impl Fn(&PartitionCursor) -> bool) -> Vec<PartitionName> {
     let state = core.state.lock();
     let now = core.env().now();
@@ -51,7 +51,7 @@ fn due(core: &ConsumerCore, is_chosen: impl Fn(&PartitionCursor) -> bool) -> Vec
     state.cursors.iter().filter(|(_, it)| is_due(it) && is_chosen(it)).map(|(name, _)| name.clone()).collect()
 }
 
-/// Lets a partition rest. An error that will not pass is kept for the read.
+/// Starts a partition's backoff. A non-retriable error is saved for the read to return.
 fn fail(core: &ConsumerCore, state: &mut ConsumerStanding, name: &PartitionName, error: ClientError) {
     let Some(cursor) = state.cursors.get_mut(name) else { return };
     cursor.retry_at = Some(core.env().now() + REST);
@@ -60,7 +60,7 @@ fn fail(core: &ConsumerCore, state: &mut ConsumerStanding, name: &PartitionName,
     }
 }
 
-/// Finds the positions of partitions: the committed ones, or else those of the reset policy.
+/// Looks up partition positions: the committed offsets, or else the offsets given by the reset policy.
 async fn locate(core: Arc<ConsumerCore>, names: Vec<PartitionName>) {
     let standing = |position: CursorPosition| -> Vec<PartitionName> {
         let state = core.state.lock();
@@ -133,7 +133,7 @@ async fn fetch(core: Arc<ConsumerCore>, leader: BrokerAddress, offsets: BTreeMap
                     cursor.buffer = Some(CursorBuffer { batches: batches.into(), end, room: room.clone() });
                 }
                 Ok(Some((_, end))) => state.is_starved |= end > from,
-                // What the read under way has taken is handed out first; the next fetch meets the same error.
+                // First deliver what the current read has taken. The next fetch will hit the same error.
                 Ok(None) if cursor.position != CursorPosition::At(from) => {
                     cursor.retry_at = Some(core.env().now() + REST);
                 }

@@ -1,8 +1,9 @@
-//! The task that keeps a consumer in its group: it joins, heartbeats, watches the topics, and auto-commits.
+//! The task that maintains a consumer's group membership: it joins, sends heartbeats, watches the topics, and
+//! auto-commits.
 //!
-//! Invariant: before a rebalance takes the partitions, the read under way has ended, and what was handed out is
-//! committed, or the consumer had [`COMMIT_GRACE`] to do so. While the coordinator cannot be reached, the consumer
-//! keeps its positions and reads nothing. An error that no retry mends ends the task; the next read starts it again.
+//! Invariant: before a rebalance revokes the partitions, the current read has ended and the delivered records are
+//! committed, or the consumer has had [`COMMIT_GRACE`] to do so. While the coordinator is unreachable, the consumer
+//! keeps its positions and reads nothing. A non-retriable error ends the task, and the next read restarts it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,23 +31,23 @@ const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// How often the topics are looked at. Each partition that this lists adds a millisecond.
+/// How often topic metadata is checked for changes. Each listed partition adds a millisecond.
 const WATCH_INTERVAL: Duration = Duration::from_secs(4);
 const COMMIT_GRACE: Duration = Duration::from_secs(30);
 const REJOIN_BACKOFF: Duration = Duration::from_millis(100);
-/// For the last commit and for LeaveGroup, each.
+/// The timeout that applies to the final commit and, separately, to LeaveGroup.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct MemberTask {
     core: Arc<ConsumerCore>,
-    /// If this member made the assignment: the topics of all members, and the partitions that they had.
+    /// Set if this member computed the assignment: the topics of all members, and their partition counts at that time.
     assigned_from: Option<(BTreeSet<String>, BTreeMap<String, usize>)>,
     watch_at: Instant,
 }
 
 pub(super) async fn run(core: Arc<ConsumerCore>) {
     let mut membership = MemberTask { watch_at: core.env().now(), core: Arc::clone(&core), assigned_from: None };
-    // An earlier task may have been stopped in a join.
+    // An earlier task may have been cancelled in the middle of a join.
     core.change(|state| state.must_rejoin |= state.is_joining);
     let mut commit_at = core.env().now() + COMMIT_INTERVAL;
     loop {
@@ -68,9 +69,10 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
     }
 }
 
-/// Commits what auto-commit owes, leaves the group and gives up all partitions. No join may be awaited meanwhile.
+/// Commits pending auto-commit offsets, leaves the group and releases all partitions. No join may be awaited
+/// concurrently.
 pub(super) async fn leave(core: &ConsumerCore) {
-    // A join that was given up may still hold the connection to the coordinator.
+    // An abandoned join may still occupy the connection to the coordinator.
     let client = if core.state.lock().is_joining { &core.for_records } else { &core.for_group };
     core.env().timeout(LEAVE_TIMEOUT, core.auto_commit(client, PartitionCursor::owed)).await;
     let member_id = core.change(|state| {
@@ -88,7 +90,7 @@ pub(super) async fn leave(core: &ConsumerCore) {
 }
 
 impl MemberTask {
-    /// Waits for the next heartbeat or for a reason to join, and does that.
+    /// Waits until a heartbeat is due or a rejoin is needed, and then performs it.
     async fn step(&mut self) -> Result<(), ClientError> {
         let core = Arc::clone(&self.core);
         let beat_at = core.env().now() + HEARTBEAT_INTERVAL;
@@ -121,7 +123,7 @@ impl MemberTask {
         beaten.await.or_else(|error| self.recover(error))
     }
 
-    /// Has the member join again, if that mends the error.
+    /// Schedules a rejoin if that would fix the error.
     fn recover(&self, error: ClientError) -> Result<(), ClientError> {
         self.core.change(|state| {
             match error.code() {
@@ -137,7 +139,7 @@ impl MemberTask {
         })
     }
 
-    /// Lets what was handed out be committed while this generation still holds.
+    /// Gives the consumer time to commit delivered records while the current generation is still valid.
     async fn hand_over(&self) -> Result<(), ClientError> {
         let core = &self.core;
         let is_ready = |state: &mut ConsumerStanding| {
@@ -165,7 +167,7 @@ impl MemberTask {
         let Some(interest) = interest else { return Ok(()) };
         match self.join_and_sync(&interest).await {
             Ok((generation, partitions)) => core.change(|state| {
-                // In a generation between the two, another member may have read on.
+                // If a generation was missed, another member may have consumed further in the meantime.
                 let is_unbroken = state.generation.is_some_and(|last| matches!(generation.wrapping_sub(last), 0 | 1));
                 state.revoke_but(if is_unbroken { &partitions } else { const { &BTreeSet::new() } });
                 state.assign(partitions);
@@ -219,7 +221,7 @@ impl MemberTask {
         Ok((joined.generation_id, embedded::assigned(&synced.await?).ok_or_else(malformed)?))
     }
 
-    /// The leader's part. A member whose subscription cannot be read gets nothing.
+    /// Computes the assignment as the group leader. A member whose subscription cannot be decoded gets no partitions.
     async fn assign(&mut self, joined: &JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, ClientError> {
         let mut members = BTreeMap::new();
         for member in &joined.members {
@@ -278,7 +280,7 @@ impl MemberTask {
     }
 }
 
-/// Of those topics that exist, and that the client may see.
+/// Returns the partition counts of those topics that exist and that the client may describe.
 async fn partition_counts(
     client: &KafkaClient,
     topics: &BTreeSet<String>,
@@ -287,7 +289,7 @@ async fn partition_counts(
     Ok(found.map(|(name, topic)| (name, topic.partitions.len())).filter(|(_, count)| *count > 0).collect())
 }
 
-/// Some topics by their name; `None`: all.
+/// Returns the metadata of the given topics, or of all topics for `None`, keyed by name.
 async fn described(
     client: &KafkaClient,
     topics: Option<&BTreeSet<String>>,

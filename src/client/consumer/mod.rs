@@ -1,14 +1,15 @@
-//! A consumer in a group, by the classic protocol and the range assignor, which Java and librdkafka offer too.
+//! A group consumer that uses the classic protocol and the range assignor, which Java and librdkafka clients also
+//! support.
 //!
 //! ```text
-//!  mod  reading        the calls; one read, whose records count as handed out only when it is finished
+//!  mod  reading        the API; one read, whose records count as delivered only when it is finished
 //!  member  fetching    the tasks: one joins, heartbeats and auto-commits; one starts fetches while a read waits
-//!  state  commits      what they share, with the position in each partition; committed offsets
-//!  embedded            what members tell each other, and the assignor
+//!  state  commits      the shared state, with the position in each partition; committed offsets
+//!  embedded            the messages that members exchange, and the assignor
 //! ```
 //!
-//! Invariants: only the position behind records that were handed out is committed. Every call may be dropped at any
-//! await. The consumer joins its group with its first read, and from then on follows rebalances by itself.
+//! Invariants: a position is committed only after the records before it were delivered. Every call is cancel safe at
+//! any await. The consumer joins its group on its first read, and from then on handles rebalances automatically.
 
 mod commits;
 mod embedded;
@@ -45,7 +46,7 @@ pub struct GroupConsumer {
     fetcher: Option<JoinHandle<()>>,
 }
 
-/// Where a consumer is to go on in a partition.
+/// The position to seek to in a partition.
 #[derive(Clone, Copy, Debug)]
 pub enum SeekTarget {
     Offset(Offset),
@@ -56,8 +57,8 @@ pub enum SeekTarget {
 }
 
 impl GroupConsumer {
-    /// A consumer that reads nothing yet. Joins and fetches both wait at the broker, so the two clients must share no
-    /// connection.
+    /// Creates a consumer that is not reading yet. Joins and fetches both block at the broker, so the two clients must
+    /// not share a connection.
     pub fn new(for_group: KafkaClient, for_records: KafkaClient, settings: GroupConsumerSettings) -> GroupConsumer {
         let core = Arc::new(ConsumerCore::new(for_group, for_records, settings));
         GroupConsumer { core, member: None, fetcher: None }
@@ -68,7 +69,7 @@ impl GroupConsumer {
         self.core.state.lock().interest.clone()
     }
 
-    /// The topics of the subscription. Those of a pattern are known once the consumer has joined.
+    /// The subscribed topics. For a pattern subscription, they are known once the consumer has joined.
     pub fn topics(&self) -> BTreeSet<String> {
         let state = self.core.state.lock();
         match &state.interest {
@@ -92,7 +93,8 @@ impl GroupConsumer {
         state.generation.is_some() && !state.is_paused() && state.cursors.values().all(is_well)
     }
 
-    /// Has the group assign partitions of these topics, in place of any earlier ones or of a manual assignment.
+    /// Subscribes to topics, whose partitions the group assigns. Replaces any earlier subscription or manual
+    /// assignment.
     pub fn subscribe(&mut self, interest: TopicInterest) {
         self.core.change(|state| {
             if state.interest.is_none() {
@@ -106,7 +108,8 @@ impl GroupConsumer {
         });
     }
 
-    /// Reads these partitions outside of the group, in place of any subscription. Those that stay keep their place.
+    /// Manually assigns these partitions, outside the group, replacing any subscription. Partitions that stay assigned
+    /// keep their positions.
     pub async fn assign(&mut self, partitions: BTreeSet<PartitionName>) {
         let core = Arc::clone(&self.core);
         if self.interest().is_some() {
@@ -119,8 +122,8 @@ impl GroupConsumer {
         });
     }
 
-    /// Commits what auto-commit owes, leaves the group, and gives up all partitions. Errors are ignored: the group goes
-    /// on from its last commit.
+    /// Commits pending auto-commit offsets, leaves the group, and releases all partitions. Errors are ignored: the
+    /// group resumes from its last commit.
     pub async fn unsubscribe(&mut self) {
         if let Some(member) = self.member.take() {
             member.abort();
@@ -135,7 +138,7 @@ impl GroupConsumer {
         });
     }
 
-    /// Begins a read. It says that the records of the last one have been dealt with.
+    /// Begins a read. This signals that the records of the previous read have been processed.
     pub fn read(&mut self) -> ConsumerReading<'_> {
         let core = &self.core;
         if self.member.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -145,7 +148,7 @@ impl GroupConsumer {
         ConsumerReading::begin(core)
     }
 
-    /// Moves positions. Partitions that are not assigned are passed over.
+    /// Seeks to the given positions. Partitions that are not assigned are skipped.
     pub async fn seek(&mut self, targets: BTreeMap<PartitionName, SeekTarget>) -> Result<(), ClientError> {
         let mut offsets = BTreeMap::new();
         let mut times = BTreeMap::new();
@@ -157,7 +160,7 @@ impl GroupConsumer {
                 SeekTarget::Time(at_ms) => times.insert(name, at_ms.max(0)),
             };
         }
-        // The second turn is for the times that no record has reached.
+        // The second pass looks up the end offset for timestamps that are later than every record.
         for _ in 0..2 {
             let found = self.core.for_records.offsets_at(&times, self.core.settings.visible).await;
             times.clear();
@@ -176,7 +179,7 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Commits offsets; `None`: the position in each assigned partition. The positions stay as they are.
+    /// Commits the given offsets or, for `None`, the position in each assigned partition. The positions do not change.
     pub async fn commit(&mut self, offsets: Option<BTreeMap<PartitionName, GroupPosition>>) -> Result<(), ClientError> {
         let core = &self.core;
         let Some(_turn) = core.env().timeout(COMMIT_WAIT, core.turn.lock()).await else {
@@ -193,7 +196,7 @@ impl GroupConsumer {
         core.commit(&core.for_group, &offsets).await
     }
 
-    /// What the group has committed; partitions without an offset are left out.
+    /// Returns the group's committed offsets. Partitions without an offset are omitted.
     pub async fn committed(
         &self,
         partitions: &[PartitionName],

@@ -1,7 +1,7 @@
-//! One read of a consumer: it takes records, perhaps several times, and then hands them out or not.
+//! A single consumer read: it takes records, possibly in several steps, and then either delivers or discards them.
 //!
-//! Invariant: positions move only in [`ConsumerReading::finish`]. After a read that is dropped, the next one gets the
-//! same records.
+//! Invariant: positions advance only in [`ConsumerReading::finish`]. If a read is dropped, the next one gets the same
+//! records.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::memory::http_record_bytes;
 use ottla_records::{BatchError, BatchHeader, Codec, Header, RecordChoice, crc_matches, visit_bounded};
 
-/// About the most memory that the records of one [`ConsumerReading::take`] hold.
+/// The approximate memory limit for the records of one [`ConsumerReading::take`].
 const HELD_BYTES_MAX: usize = 4 << 20;
-/// A record with more is an error. A header of two bytes takes 64 in memory.
+/// A record with more headers is an error. A two-byte header takes 64 bytes in memory.
 const HEADERS_MAX: usize = 100_000;
 /// How long a `take` waits for records that had been dropped for lack of memory.
 const REFETCH_WAIT: Duration = Duration::from_millis(500);
@@ -42,7 +42,7 @@ pub struct ConsumedRecord {
     pub headers: Vec<Header>,
 }
 
-/// A read under way.
+/// A read in progress.
 pub struct ConsumerReading<'a> {
     core: &'a ConsumerCore,
     /// Bytes of the keys and values so far; `None` before the first record.
@@ -65,13 +65,13 @@ struct TakenRecords {
     bytes_max: usize,
     record_bytes_max: usize,
     held_bytes: usize,
-    /// Each run that was begun, and the next offset in it.
+    /// Each run that was started, and the next offset to read in it.
     reached: Vec<(BufferedRun, Offset)>,
     failure: Option<ClientError>,
 }
 
 impl ConsumedRecord {
-    /// Of the key and the value.
+    /// The combined size of the key and the value.
     pub fn data_bytes(&self) -> usize {
         self.key.iter().chain(&self.value).map(Bytes::len).sum()
     }
@@ -87,8 +87,9 @@ impl<'a> ConsumerReading<'a> {
         ConsumerReading { core, taken_bytes: None }
     }
 
-    /// Waits until there is something to [`take`](ConsumerReading::take), and holds no memory beyond the shared one
-    /// meanwhile. False if the read should end: at the deadline, or for a rebalance. Only a read without records fails.
+    /// Waits until there is something to [`take`](ConsumerReading::take), holding no memory beyond the shared budget in
+    /// the meantime. Returns false if the read should end, at the deadline or because of a rebalance. Fails only if the
+    /// read has no records yet.
     pub async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {
         let core = self.core;
         let has_records = self.taken_bytes.is_some();
@@ -103,7 +104,7 @@ impl<'a> ConsumerReading<'a> {
             state.failure.take().map(Err)
         };
         loop {
-            // The end of a partition's rest changes nothing in the state, so it wakes nobody.
+            // The end of a partition's backoff does not change the state, so it triggers no wakeup.
             match core.wait(deadline.min(core.env().now() + REST / 2), look).await {
                 Some(found) => return found,
                 None if core.env().now() >= deadline => return Ok(false),
@@ -112,9 +113,10 @@ impl<'a> ConsumerReading<'a> {
         }
     }
 
-    /// The next records, in the order of each partition; perhaps none. `None` if the read should end, because keys and
-    /// values would exceed `bytes_max` in it, or a record cannot be read. Its first record may be larger, and only a
-    /// read without records fails. The caller answers for about 4 MiB, and 2 MiB for each leader.
+    /// Returns the next records, in offset order within each partition. The result may be empty. Returns `None` if the
+    /// read should end, because its keys and values would exceed `bytes_max` or a record cannot be read. The read's
+    /// first record may exceed the limit, and only a read without records fails. The caller must account for about 4
+    /// MiB of memory, plus 2 MiB per leader.
     pub async fn take(&mut self, bytes_max: usize) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
         self.take_up_to(bytes_max, http_record_bytes(self.core.env().memory().shares().limit_bytes)).await
     }
@@ -149,7 +151,7 @@ impl<'a> ConsumerReading<'a> {
         }
     }
 
-    /// Gives back the last records that were taken, so that a later read gets them again.
+    /// Puts back the most recently taken records, so that a later read gets them again.
     pub fn put_back(&mut self, records: &[ConsumedRecord]) {
         let mut state = self.core.state.lock();
         for record in records {
@@ -160,7 +162,7 @@ impl<'a> ConsumerReading<'a> {
         }
     }
 
-    /// Ends the read: what it has taken counts as handed out.
+    /// Ends the read, marking the records that it has taken as delivered.
     pub fn finish(self) {
         let mut state = self.core.state.lock();
         state.is_processing = state.has_taken;
@@ -171,7 +173,7 @@ impl<'a> ConsumerReading<'a> {
         }
     }
 
-    /// The buffers; what was dropped for lack of memory is fetched again first.
+    /// Returns the buffered data. Data that was dropped for lack of memory is fetched again first.
     async fn buffered(&self) -> Vec<BufferedRun> {
         let core = self.core;
         let was_starved = core.change(|state| {
@@ -216,7 +218,7 @@ impl Drop for ConsumerReading<'_> {
 }
 
 impl TakenRecords {
-    /// Breaks off when no more records are to be taken.
+    /// Reads one run. Returns `Break` when no more records should be taken.
     fn read_run(&mut self, run: BufferedRun) -> ControlFlow<()> {
         let mut next = run.end;
         let mut stopped = ControlFlow::Continue(());
@@ -301,7 +303,7 @@ fn advance(state: &mut ConsumerStanding, run: &BufferedRun, next: Offset) {
     }
 }
 
-/// Drops the buffers that have no room in the shared memory.
+/// Drops the buffers that do not fit in the shared memory budget.
 fn end_take(state: &mut ConsumerStanding) {
     state.is_taking = false;
     state.cursors.values_mut().for_each(|cursor| drop(cursor.buffer.take_if(|buffer| buffer.room.is_none())));

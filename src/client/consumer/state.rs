@@ -1,7 +1,7 @@
-//! What the calls of a consumer and its tasks share.
+//! The state shared between a consumer's API calls and its background tasks.
 //!
 //! Invariants: in each partition `position ≤ taken_to ≤ the end of the buffer`, and outside a read
-//! `position = taken_to`. A buffer outlives a `take` only if it has room in the shared memory.
+//! `position = taken_to`. A buffer outlives a `take` only if it fits in the shared memory budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -32,8 +32,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct GroupConsumerSettings {
     pub group: String,
     pub reset: ResetPolicy,
-    /// `enable.auto.commit`: what was handed out before the latest read is committed every 5 seconds, and all of it
-    /// before partitions are given up.
+    /// `enable.auto.commit`: records delivered before the latest read are committed every 5 seconds, and all delivered
+    /// records are committed before partitions are released.
     pub commits_itself: bool,
     pub visible: Visible,
     /// One permit for each byte that is fetched and not yet taken. Many consumers may share it.
@@ -53,7 +53,7 @@ pub enum ResetPolicy {
 #[derive(Clone, Debug)]
 pub enum TopicInterest {
     Listed(BTreeSet<String>),
-    /// All whose whole name fits, but for Kafka's internal topics. It has the text of the pattern, too.
+    /// All topics whose whole name matches, except Kafka's internal topics. Also holds the pattern's source text.
     Matching(String, Arc<JavaPattern>),
 }
 
@@ -62,9 +62,9 @@ pub(super) struct ConsumerCore {
     pub for_records: KafkaClient,
     pub settings: GroupConsumerSettings,
     pub state: Mutex<ConsumerStanding>,
-    /// Held during a join and during a commit, so that a commit names the generation that holds.
+    /// Held during a join and during a commit, so that a commit carries the current generation.
     pub turn: tokio::sync::Mutex<()>,
-    /// Tells the task that starts fetches that a read waits.
+    /// Notifies the fetch task that a read is waiting.
     pub fetch_needed: Notify,
     changed: Notify,
 }
@@ -72,58 +72,58 @@ pub(super) struct ConsumerCore {
 #[derive(Default)]
 pub(super) struct ConsumerStanding {
     pub interest: Option<TopicInterest>,
-    /// The topics that the last join named.
+    /// The topics subscribed to in the last join.
     pub joined_topics: BTreeSet<String>,
-    /// Empty until the coordinator gives one.
+    /// Empty until the coordinator assigns one.
     pub member_id: String,
     pub generation: Option<i32>,
     pub must_rejoin: bool,
     pub is_joining: bool,
     pub cursors: BTreeMap<PartitionName, PartitionCursor>,
-    /// What the next read that has no records fails with.
+    /// The error for the next read that has no records.
     pub failure: Option<ClientError>,
-    /// A `take` is under way, whose caller answers for the memory of what is fetched meanwhile.
+    /// A `take` is in progress, and its caller accounts for the memory of data fetched in the meantime.
     pub is_taking: bool,
     /// Records were fetched, and dropped for lack of memory.
     pub is_starved: bool,
-    /// The partitions that the group has taken away since the last read began.
+    /// The partitions that the group has revoked since the last read began.
     pub revoked: BTreeSet<PartitionName>,
-    /// The read under way holds records.
+    /// The current read holds records.
     pub has_taken: bool,
-    /// The last read handed out records, and no other has begun.
+    /// The last read delivered records, and no new read has begun.
     pub is_processing: bool,
-    /// The leaders that have a fetch to answer.
+    /// The leaders with a fetch in flight.
     pub fetching: BTreeSet<BrokerAddress>,
     /// Positions are being looked up.
     pub is_locating: bool,
 }
 
-/// Where the consumer stands in one partition.
+/// The consumer's state in one partition.
 #[derive(Default)]
 pub(super) struct PartitionCursor {
     pub position: CursorPosition,
-    /// The next offset that the read under way gets.
+    /// The next offset that the current read will get.
     pub taken_to: Offset,
     pub committed: Option<Offset>,
-    /// The position when the latest read began, unless a commit or a seek came since.
+    /// The position when the latest read began. Cleared by a later commit or seek.
     pub dealt_with: Option<Offset>,
     pub buffer: Option<CursorBuffer>,
-    /// After an error the partition is left alone until then.
+    /// After an error, the partition backs off until this time.
     pub retry_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum CursorPosition {
-    /// Where the group has committed, which is not known yet.
+    /// The group's committed offset, which has not been looked up yet.
     #[default]
     Committed,
-    /// Where the [`ResetPolicy`] says, which is not known yet.
+    /// The offset given by the [`ResetPolicy`], which has not been looked up yet.
     Reset,
-    /// The next offset to hand out.
+    /// The next offset to deliver.
     At(Offset),
 }
 
-/// What one fetch brought for a partition.
+/// The data that one fetch returned for a partition.
 pub(super) struct CursorBuffer {
     pub batches: Arc<[(BatchHeader, Bytes)]>,
     /// The offset of the next fetch.
@@ -148,12 +148,12 @@ pub fn matching_within(pattern: &str, bytes: usize) -> Result<TopicInterest, Str
 }
 
 impl TopicInterest {
-    /// The topics that fit a regular expression of Java. The error says what is wrong with it.
+    /// Selects the topics that match a Java regular expression. The error explains why the expression is invalid.
     pub fn matching(pattern: &str) -> Result<TopicInterest, String> {
         Ok(TopicInterest::Matching(pattern.to_owned(), Arc::new(JavaPattern::new(pattern)?)))
     }
 
-    /// The topics to name in a Metadata request; `None`: all.
+    /// The topics to list in a Metadata request, or `None` for all topics.
     pub fn names(&self) -> Option<Vec<&str>> {
         match self {
             TopicInterest::Listed(topics) => Some(topics.iter().map(String::as_str).collect()),
@@ -161,7 +161,7 @@ impl TopicInterest {
         }
     }
 
-    /// True for one of its topics. A name that takes too long to match is none.
+    /// True if the subscription includes the topic. A name that takes too long to match is not included.
     pub fn includes(&self, topic: &str, is_internal: bool) -> bool {
         match self {
             TopicInterest::Listed(topics) => topics.contains(topic),
@@ -182,14 +182,14 @@ impl ConsumerCore {
         self.for_group.env()
     }
 
-    /// Changes the state, and wakes all that wait for it.
+    /// Changes the state, and wakes all waiters.
     pub fn change<T>(&self, change: impl FnOnce(&mut ConsumerStanding) -> T) -> T {
         let outcome = change(&mut self.state.lock());
         self.changed.notify_waiters();
         outcome
     }
 
-    /// Waits until `look` finds something in the state; `None` at the deadline.
+    /// Waits until `look` finds something in the state. Returns `None` at the deadline.
     pub async fn wait<T>(
         &self,
         deadline: Instant,
@@ -208,12 +208,12 @@ impl ConsumerCore {
 }
 
 impl ConsumerStanding {
-    /// True while no records may be taken, because the partitions may be about to change hands.
+    /// True while no records may be taken, because the partitions may be about to be reassigned.
     pub fn is_paused(&self) -> bool {
         self.must_rejoin || self.is_joining
     }
 
-    /// Makes these the partitions. Those that stay keep their cursor.
+    /// Replaces the assignment. Partitions that stay assigned keep their cursor.
     pub fn assign(&mut self, partitions: BTreeSet<PartitionName>) {
         self.cursors.retain(|name, _| partitions.contains(name));
         for name in partitions {
@@ -221,7 +221,7 @@ impl ConsumerStanding {
         }
     }
 
-    /// Gives up the partitions that are not `kept`.
+    /// Revokes the partitions that are not in `kept`.
     pub fn revoke_but(&mut self, kept: &BTreeSet<PartitionName>) {
         self.revoked.extend(self.cursors.keys().filter(|name| !kept.contains(name)).cloned());
         self.cursors.retain(|name, _| kept.contains(name));
@@ -253,12 +253,12 @@ impl PartitionCursor {
         }
     }
 
-    /// The position, if it is known and is not what the group has committed.
+    /// The position, if it is known and differs from the group's committed offset.
     pub fn owed(&self) -> Option<Offset> {
         self.handed_out().filter(|offset| self.committed != Some(*offset))
     }
 
-    /// As [`PartitionCursor::owed`], without the records of the latest read, which may still be on their way.
+    /// Like [`PartitionCursor::owed`], but excludes the records of the latest read, which may still be in transit.
     pub fn overdue(&self) -> Option<Offset> {
         self.dealt_with.filter(|offset| self.committed != Some(*offset))
     }

@@ -1,4 +1,4 @@
-//! A question to one broker, or to all of them.
+//! Sends an admin request to one broker or to all brokers.
 
 use std::time::Duration;
 
@@ -19,20 +19,20 @@ use ottla_peer::PeerFailed;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl KafkaClient {
-    /// Asks one broker, and retries by the policy of this client.
+    /// Sends the request to one broker, with this client's retry policy.
     pub async fn ask<I: AdminRequest>(&self, to: Destination<'_>, request: &I) -> Result<I::Answer, ClientError> {
         let body = question(request)?;
         self.retry(|| self.send_once::<I>(to, body.clone())).await
     }
 
-    /// Asks all live brokers at the same time, once. One that fails or takes more than 3 seconds is `silent`; it is an
-    /// error only if none answers.
+    /// Sends the request to all live brokers concurrently, without retries. A broker that fails or takes more than 3
+    /// seconds is listed as `silent`. The call fails only if no broker responds.
     pub async fn ask_all<I: AdminRequest>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
         let body = question(request)?;
         self.gather(|node| self.query_briefly::<I>(node, body.clone())).await
     }
 
-    /// As [`KafkaClient::ask_all`], with what `ask` does for each broker.
+    /// Like [`KafkaClient::ask_all`], but runs `ask` for each broker.
     pub(super) async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         ask: impl Fn(BrokerId) -> F,
@@ -49,7 +49,7 @@ impl KafkaClient {
             }
         }
         if responses.is_empty() {
-            // An error that stays, such as a refusal, says more than a broker that is away.
+            // A permanent error, such as a rejection, is more informative than an unavailable broker.
             let error = failures.into_iter().map(|(_, error)| error).min_by_key(|error| is_retriable(error.code()));
             return Err(error.unwrap_or_else(|| unavailable("the cluster has no live brokers".into())));
         }

@@ -1,4 +1,4 @@
-//! The clients of all brokers, joined.
+//! The connected clients of all brokers, merged.
 
 use serde::Serialize;
 
@@ -9,9 +9,9 @@ use ottla_admin::clients::{ClientsRequest, ConnectedClient};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ConnectedClients {
-    /// In the order of principal, client id and host.
+    /// Sorted by principal, client ID and host.
     pub clients: Vec<ConnectedClient>,
-    /// False if these are only the asker's own, because it lacks Describe on the cluster.
+    /// False if these are only the caller's own clients, because it lacks Describe on the cluster.
     pub is_everybodys: bool,
     /// True if a node has more connections than it keeps track of, or may have missed a client of the topic.
     pub has_more: bool,
@@ -24,7 +24,7 @@ impl KafkaClient {
         self.find_clients(&ClientsRequest { topic: topic.map(str::to_owned), ..ClientsRequest::default() }).await
     }
 
-    /// The connected clients that an inquiry describes.
+    /// Returns the connected clients that match the request.
     pub async fn find_clients(&self, request: &ClientsRequest) -> Result<ConnectedClients, ClientError> {
         let gathered = self.ask_all(request).await?;
         Ok(ConnectedClients {

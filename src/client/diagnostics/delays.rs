@@ -1,4 +1,4 @@
-//! The records that wait in a delay topic or in a share group, from the leaders of their partitions.
+//! Reports the records that are waiting in a delay topic or a share group, by querying the partition leaders.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use ottla_admin::delays::{
     DelayedPartition, DelaysRequest, ShareProblem, ShareProblemsRequest, ShareRetries, ShareRetriesRequest,
 };
 
-/// The delivery of a delay topic. The sums are `None` unless every partition has reported them.
+/// The delivery status of a delay topic. The totals are `None` unless every partition has reported its values.
 #[derive(Debug, Serialize)]
 pub struct DelayOverview {
     pub target: String,
-    /// No partition that was reported delivers.
+    /// True if all reported partitions are paused.
     pub paused: bool,
     pub waiting: Option<i64>,
-    /// In milliseconds since 1970. Also `None` if nothing waits.
+    /// In milliseconds since the Unix epoch. Also `None` if no record is waiting.
     pub next_due_ms: Option<i64>,
     /// How long the most overdue record has been due.
     pub lateness_ms: Option<i64>,
-    /// The different problems of its partitions.
+    /// The distinct problems of the topic's partitions.
     pub problems: Vec<String>,
     pub partitions: Vec<DelayedPartition>,
 }
 
-/// `None` if no broker delivers from this topic, which has `count` partitions.
+/// Returns the delivery status of a topic with `count` partitions, or `None` if no broker delivers from it.
 pub async fn delay_overview(
     client: &KafkaClient,
     topic: &str,
@@ -78,7 +78,7 @@ pub async fn share_problems(
         let worst = problems.entry(group).or_insert(problem);
         *worst = problem.max(*worst);
     }
-    // Partition leaders do not learn that a group was deleted. ListGroups would wait for a broker that is silent.
+    // Partition leaders are not notified when a group is deleted. ListGroups would block on an unresponsive broker.
     if !problems.is_empty()
         && gathered.silent.is_empty()
         && let Ok(groups) = client.list_groups().await

@@ -1,4 +1,4 @@
-//! The lag and the rebalances of groups, from their coordinators.
+//! Queries group coordinators for the lag and the rebalances of groups.
 
 use std::ops::Range;
 
@@ -20,14 +20,15 @@ const LOADING: &str = "the coordinator is still loading some groups";
 /// The groups of a cluster.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct GroupOverviews {
-    /// By their ids.
+    /// Sorted by group ID.
     pub groups: Vec<GroupOverview>,
-    /// The brokers whose groups are missing, all or some.
+    /// The brokers whose groups are missing, entirely or in part.
     pub silent: Vec<SilentNode>,
 }
 
 impl KafkaClient {
-    /// Every group that the client may describe; or those that read `topic`, with their lag in it alone.
+    /// Returns every group that the client may describe. With a `topic`, returns only the groups that read it, with
+    /// their lag in that topic alone.
     pub async fn group_overviews(&self, topic: Option<&str>) -> Result<GroupOverviews, ClientError> {
         let request = GroupPageRequest { topic: topic.map(str::to_owned), ..GroupPageRequest::default() };
         Ok(group_rows(self, request, 0..usize::MAX).await?.0)
@@ -41,13 +42,14 @@ impl KafkaClient {
     }
 }
 
-/// The lag of a group over the last hour: times with the lag in offsets, oldest first.
+/// Returns a group's lag over the last hour, as pairs of timestamp and lag in offsets, oldest first.
 pub async fn lag_history(client: &KafkaClient, group: &str) -> Result<Vec<(i64, i64)>, ClientError> {
     let coordinator = Destination::Coordinator(CoordinatorType::Group, group);
     client.ask(coordinator, &LagHistoryRequest { group: group.to_owned() }).await
 }
 
-/// The `rows` of the list that `inquiry` selects and sorts. The brokers send no later rows, and earlier ones in pieces.
+/// Returns the range `rows` of the list that `inquiry` selects and sorts. The brokers send no rows beyond the range,
+/// and send earlier rows in pages.
 pub async fn group_rows(
     client: &KafkaClient,
     mut request: GroupPageRequest,
@@ -74,7 +76,7 @@ pub async fn group_rows(
     }
 }
 
-/// A broker that predates pages sends its whole list.
+/// Requests one page from a broker. A broker that predates pagination sends its whole list.
 async fn page_of(client: &KafkaClient, node: BrokerId, request: &GroupPageRequest) -> Result<GroupPage, ClientError> {
     match client.query_briefly::<GroupPageRequest>(node, question(request)?).await {
         Err(error) if error.lacks_facts() => {

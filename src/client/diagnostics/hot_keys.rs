@@ -1,7 +1,7 @@
-//! The most frequent keys of a topic, from a sample of its recent records.
+//! Finds the most frequent keys of a topic by sampling its recent records.
 //!
-//! The sample is fetched as a consumer without a group does it. So it costs producers nothing, needs Read on the topic,
-//! counts for quotas, and works with Kafka too.
+//! The sample is fetched like a consumer without a group would fetch it. It therefore adds no cost for producers,
+//! requires Read on the topic, counts against quotas, and also works with Kafka.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,25 +27,25 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, printable, time_span};
 
-/// The sample is of the first of these times that has enough records, or else of all that is stored.
+/// The sample covers the first of these time windows that has enough records, or else all stored records.
 const WINDOWS_MS: [i64; 2] = [5 * 60_000, 60 * 60_000];
 const KEYS_SHOWN: usize = 20;
-/// A key is hot from this share on, if it also has three times the mean of the other keys.
+/// A key is hot if it has at least this share of the records, and also three times the mean of the other keys.
 const HOT_SHARE: f64 = 0.1;
 const STRETCH_BYTES: i32 = 128 << 10;
 const FETCHES_AT_ONCE: usize = 4;
-/// For each request, and for all fetches together.
+/// The timeout for each request, and for all fetches together.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a sample says of the keys of a topic.
+/// The result of sampling a topic's keys.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct HotKeys {
-    /// The records are those of this time before now; `None`: all that are stored.
+    /// The sampled time window, ending now. `None` means all stored records.
     pub window_ms: Option<i64>,
-    /// The offsets in that time, by partition.
+    /// The number of offsets in that window, by partition.
     pub offsets: BTreeMap<PartitionIndex, u64>,
     pub skew: Option<PartitionSkew>,
-    /// The records that were read, and their different keys.
+    /// The number of records that were read, and of distinct keys among them.
     pub sampled: u64,
     pub distinct_keys: usize,
     /// The share of records without a key, from 0 to 1.
@@ -59,11 +59,11 @@ pub struct HotKeys {
 /// One key of a sample.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct FrequentKey {
-    /// As text, or as `0x` and hexadecimal digits. A key of more than 128 bytes is cut, and ends in `…`.
+    /// As text, or as `0x` and hexadecimal digits. A key of more than 128 bytes is truncated and ends in `…`.
     pub key: String,
-    /// Its estimated part of all records, from 0 to 1.
+    /// The key's estimated share of all records, from 0 to 1.
     pub share: f64,
-    /// Its records in the sample.
+    /// The number of sampled records with this key.
     pub seen: u64,
     pub partitions: Vec<PartitionIndex>,
     pub is_hot: bool,
@@ -97,7 +97,7 @@ impl KafkaClient {
         client.with_request_timeout(RESPONSE_TIMEOUT)
     }
 
-    /// Reads the stretches, and adds their keys to `found`.
+    /// Reads the sampled ranges, and adds their keys to `found`.
     async fn count_keys(
         &self,
         topic: &str,
@@ -127,7 +127,7 @@ impl KafkaClient {
         Ok(found.with_keys(counts))
     }
 
-    /// The offsets to take the sample from. Notes in `found` of which time they are, and what is missing.
+    /// Returns the offsets to sample. Records their time window in `found`, along with what is missing.
     async fn recent_offsets(
         &self,
         topic: &str,
@@ -158,7 +158,7 @@ impl KafkaClient {
         Ok(recent)
     }
 
-    /// The offsets of the partitions that answer; an error only if none does.
+    /// Returns the offsets of the partitions that respond. Fails only if none does.
     async fn offsets_of_topic(
         &self,
         topic: &str,
@@ -207,7 +207,7 @@ impl HotKeys {
         self.keys.first().filter(|key| key.is_hot)
     }
 
-    /// Says what the sample is of, in a sentence without its full stop.
+    /// Describes what the sample covers, as a sentence without a final period.
     pub fn basis(&self) -> String {
         let sampled = counted(self.sampled, "record");
         let offsets = counted(self.offsets.values().sum::<u64>(), "offset");
@@ -234,7 +234,7 @@ impl HotKeys {
     }
 }
 
-/// The finding, as a sentence without its full stop.
+/// The finding, as a sentence without a final period.
 impl fmt::Display for HotKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(FrequentKey { key, share, partitions, .. }) = self.hottest() {
@@ -267,7 +267,7 @@ fn key_text(key: &CountedKey) -> String {
     let bytes = &key.beginning;
     let is_cut = key.beginning.len() < key.length;
     let readable = match std::str::from_utf8(bytes) {
-        // The cut may have split a character.
+        // Truncation may have split a character.
         Err(error) if is_cut && error.error_len().is_none() => std::str::from_utf8(&bytes[..error.valid_up_to()]).ok(),
         text => text.ok(),
     };

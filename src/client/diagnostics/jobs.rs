@@ -1,4 +1,4 @@
-//! Jobs to erase records and to change keys: giving one, and asking how far it is.
+//! Erasure and key rotation jobs: starts them and queries their progress.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::KafkaUuid;
 use ottla_records::key_hash;
 
-/// How long a new job may take to reach the brokers that answer.
+/// How long a new job may take to reach the responsive brokers.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A job that the cluster has taken.
+/// A job that the cluster has accepted.
 #[derive(Clone, Debug)]
 pub struct StartedJob {
     pub id: u32,
-    /// The live brokers that have not confirmed it. No other serves a record that it erases.
+    /// The live brokers that have not confirmed the job. No other broker serves a record that the job erases.
     pub unconfirmed: Vec<SilentNode>,
 }
 
 impl KafkaClient {
-    /// Gives a job, and waits until it is in effect on the live brokers. Only hashes of `keys` are sent.
+    /// Starts a job, and waits until it is in effect on the live brokers. Only hashes of `keys` are sent.
     pub async fn give_order(
         &self,
         action: JobAction,
@@ -49,12 +49,12 @@ impl KafkaClient {
         }
     }
 
-    /// One job, or all, as one broker knows them.
+    /// Returns one job or all jobs, as known to one broker.
     pub async fn orders(&self, id: Option<u32>) -> Result<JobList, ClientError> {
         self.ask(Destination::Any, &JobsRequest { id }).await
     }
 
-    /// The root key of each live broker, and how far its topics are encrypted.
+    /// Returns each live broker's root key and the encryption progress of its topics.
     pub async fn keys(&self) -> Result<Gathered<NodeKeys>, ClientError> {
         self.ask_all(&KeysRequest {}).await
     }

@@ -1,9 +1,9 @@
-//! Which records a sample of keys reads, and the counts of their keys. Pure.
+//! Chooses the records that a key sample reads, and counts their keys. Pure.
 //!
-//! The offsets in question are cut into stretches. The first records of a stretch stand for all of it, so a partition
-//! weighs as much as it has offsets, however many of its records are read.
+//! The sampled offsets are split into ranges. The first records of a range represent the whole range, so a partition's
+//! weight is its number of offsets, regardless of how many of its records are read.
 //!
-//! Invariant: a sample has at most [`STRETCHES_MAX`] stretches, and of each it decodes at most [`RECORDS_MAX`] records
+//! Invariant: a sample has at most [`STRETCHES_MAX`] ranges, and from each it decodes at most [`RECORDS_MAX`] records
 //! and [`DECODED_BYTES_ENOUGH`] plus [`BATCH_BYTES_MAX`] bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,19 +17,19 @@ use ottla_records::{BatchHeader, Codec, HEADER_BYTES, RecordChoice, batches, che
 const STRETCHES_MAX: usize = 64;
 const RECORDS_MAX: i64 = 1000;
 const DECODED_BYTES_ENOUGH: usize = 1 << 20;
-/// A batch that is larger when it is decompressed ends the reading of its stretch.
+/// Reading a range stops at a batch that decompresses to more than this.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// A record with more is left out. An empty header has two bytes in a batch, and takes 64 in memory.
+/// A record with more headers is skipped. An empty header takes two bytes in a batch, and 64 in memory.
 const HEADERS_MAX: usize = 10_000;
-/// Of a longer key the beginning is kept; its length and its checksum tell it from others.
+/// Only this prefix of a longer key is kept. Its length and checksum distinguish it from other keys.
 const KEY_BYTES_KEPT: usize = 128;
 
-/// Offsets of one partition, of which the first are read.
+/// An offset range in one partition, whose first records are read.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct SampledStretch {
     pub partition: PartitionIndex,
     pub offsets: Range<Offset>,
-    /// How many offsets of the topic it stands for.
+    /// The number of offsets in the topic that this range represents.
     pub weight: f64,
 }
 
@@ -41,21 +41,21 @@ pub(super) struct CountedKey {
     checksum: u32,
 }
 
-/// What is known of one key.
+/// The statistics of one key.
 #[derive(Default, Debug)]
 pub(super) struct KeyTally {
     /// Records that were read.
     pub seen: u64,
-    /// Records that they stand for.
+    /// The estimated number of records that they represent.
     pub estimated: f64,
     pub partitions: BTreeSet<PartitionIndex>,
 }
 
-/// The keys of the stretches that were read; `None` for records without a key.
+/// The keys in the ranges that were read. `None` stands for records without a key.
 #[derive(Default)]
 pub(super) struct KeyCounts(pub BTreeMap<Option<CountedKey>, KeyTally>);
 
-/// The stretches for these offsets of each partition.
+/// Splits the given offsets of each partition into the ranges to sample.
 pub(super) fn stretches(offsets: &BTreeMap<PartitionIndex, Range<Offset>>) -> Vec<SampledStretch> {
     let all = offsets.values().fold(0u64, |all, range| all.saturating_add(range.end.abs_diff(range.start)));
     let length = all.div_ceil(STRETCHES_MAX as u64 / 2).max(RECORDS_MAX.unsigned_abs());
@@ -67,7 +67,7 @@ pub(super) fn stretches(offsets: &BTreeMap<PartitionIndex, Range<Offset>>) -> Ve
         }
     }
     if cut.len() > STRETCHES_MAX {
-        // Points at equal distances choose among them, so that a stretch is chosen as often as it is long.
+        // Select ranges at evenly spaced points, so that a range is selected in proportion to its length.
         let distance = all as f64 / STRETCHES_MAX as f64;
         let mut before = 0.0;
         cut.retain_mut(|stretch| {
@@ -80,7 +80,7 @@ pub(super) fn stretches(offsets: &BTreeMap<PartitionIndex, Range<Offset>>) -> Ve
 }
 
 impl KeyCounts {
-    /// Counts the batches that a fetch from the start of a stretch has brought. False if none of them can be read.
+    /// Counts the keys in the batches fetched from the start of a range. Returns false if none of them can be read.
     pub(super) fn add(&mut self, stretch: &SampledStretch, fetched: Bytes) -> bool {
         let Range { start, end } = stretch.offsets;
         let mut keys = BTreeMap::<_, u64>::new();
@@ -122,7 +122,7 @@ impl CountedKey {
     }
 }
 
-/// The bytes of the records of a batch; `None` if they are too many, or cannot be decompressed.
+/// Returns the decoded size of a batch's records, or `None` if they are too large or cannot be decompressed.
 fn decoded_size(header: &BatchHeader, batch: &[u8]) -> Option<usize> {
     match header.codec().ok()? {
         Codec::None => Some(batch.len()),

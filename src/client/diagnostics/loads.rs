@@ -1,4 +1,4 @@
-//! The loads of topics and partitions, from all their leaders, and the skew between partitions.
+//! Collects the load of topics and partitions from all their leaders, and computes the skew between partitions.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,33 +11,33 @@ use ottla_admin::loads::{PartitionLoad, PartitionLoadsRequest, TopicLoad, TopicL
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::PartitionIndex;
 
-/// Fewer records than this fall unevenly by chance.
+/// With fewer records than this, an uneven distribution can be due to chance.
 pub(super) const RECORDS_TO_JUDGE: f64 = 100.0;
-/// The shortest time over which a broker takes a rate, once it has run that long.
+/// The shortest window over which a broker measures a rate, once it has been running that long.
 const RATE_WINDOW_S: f64 = 10.0;
 
-/// Every topic that the caller may describe. Partitions without a leader that answers are missing from the sums.
+/// The load of every topic that the caller may describe. The totals exclude partitions without a responsive leader.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct TopicLoads {
     pub topics: BTreeMap<String, TopicLoad>,
     pub silent: Vec<SilentNode>,
 }
 
-/// The partitions of one topic, but those without a leader that answers.
+/// The load of one topic's partitions, excluding those without a responsive leader.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct PartitionLoads {
     pub partitions: BTreeMap<PartitionIndex, PartitionLoad>,
     pub total: TopicLoad,
-    /// Of the records that arrive now; if those are few, of the offsets that are stored.
+    /// Computed from the records arriving now or, if there are too few, from the stored offsets.
     pub skew: Option<PartitionSkew>,
     pub silent: Vec<SilentNode>,
 }
 
-/// How much more the busiest partition has than the others.
+/// How far the busiest partition's record count exceeds that of the others.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct PartitionSkew {
     pub partition: PartitionIndex,
-    /// Its part of all records, from 0 to 1.
+    /// The partition's share of all records, from 0 to 1.
     pub share: f64,
     /// How many partitions were compared.
     pub partitions: usize,
@@ -46,7 +46,7 @@ pub struct PartitionSkew {
 }
 
 impl KafkaClient {
-    /// The size and the traffic of every topic, with one question to each broker.
+    /// Returns the size and traffic of every topic, with one request per broker.
     pub async fn topic_loads(&self) -> Result<TopicLoads, ClientError> {
         let Gathered { answers: responses, silent } = self.ask_all(&TopicLoadsRequest {}).await?;
         let mut topics = BTreeMap::<String, TopicLoad>::new();
@@ -56,7 +56,7 @@ impl KafkaClient {
         Ok(TopicLoads { topics, silent })
     }
 
-    /// The offsets, the size and the traffic of each partition of a topic; none if the topic does not exist.
+    /// Returns the offsets, size and traffic of each partition of a topic. Empty if the topic does not exist.
     pub async fn partition_loads(&self, topic: &str) -> Result<PartitionLoads, ClientError> {
         let Gathered { answers: responses, silent } =
             self.ask_all(&PartitionLoadsRequest { topic: topic.to_owned() }).await?;
@@ -72,7 +72,7 @@ impl KafkaClient {
 }
 
 impl PartitionSkew {
-    /// From the records of each partition. `None` with one partition, or with too few records to judge.
+    /// Computes the skew from per-partition record counts. Returns `None` for a single partition or too few records.
     pub(super) fn of(records: impl Iterator<Item = (PartitionIndex, f64)> + Clone) -> Option<PartitionSkew> {
         let partitions = records.clone().count();
         let all = records.clone().map(|(_, count)| count).sum::<f64>();
@@ -85,7 +85,7 @@ impl PartitionSkew {
     }
 }
 
-/// A sentence without its full stop.
+/// A sentence without a final period.
 impl fmt::Display for PartitionSkew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let partition = self.partition;
@@ -98,7 +98,7 @@ impl fmt::Display for PartitionSkew {
     }
 }
 
-/// `62 %`, `4.5 %`, `< 0.1 %`.
+/// Formats a share as, for example, `62 %`, `4.5 %` or `< 0.1 %`.
 pub fn percent(share: f64) -> String {
     match share * 100.0 {
         large if large >= 9.95 || large <= 0.0 => format!("{large:.0} %"),

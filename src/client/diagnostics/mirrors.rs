@@ -1,4 +1,4 @@
-//! The mirrors as all brokers report them, joined, and the figures of their topics and partitions.
+//! Merges the mirror status reported by all brokers, and computes the progress of mirrored topics and partitions.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use ottla_admin::mirrors::{
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::Offset;
 
-/// The states are those of the broker with the newest metadata; the progress is that of each leader.
+/// The mirrors of a cluster. States come from the broker with the newest metadata, and progress from each partition
+/// leader.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterMirrors {
     pub metadata_offset: Offset,
@@ -20,13 +21,13 @@ pub struct ClusterMirrors {
     pub silent: Vec<SilentNode>,
 }
 
-/// How far a partition is, or several together. `None` is unknown; a sum is known only if all its parts are.
+/// The progress of one or more partitions. `None` means unknown, and a total is known only if all its parts are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MirrorFigures {
-    /// Of several, the first of FAILED, MIRRORING, PAUSED, STOPPING and STOPPED that one has.
+    /// For several partitions, the first of FAILED, MIRRORING, PAUSED, STOPPING and STOPPED that any of them has.
     pub state: MirrorState,
     pub source_end: Option<Offset>,
-    /// After the stop, where the copy ended then.
+    /// After the cutover, the copy's end offset at the time of the cutover.
     pub end: Option<Offset>,
     pub lag: Option<i64>,
     pub behind_ms: Option<u64>,
@@ -43,7 +44,7 @@ impl ClusterMirrors {
     fn joined(Gathered { answers: mut responses, silent }: Gathered<MirrorsReport>) -> ClusterMirrors {
         responses.sort_by_key(|(_, report)| report.metadata_offset);
         let MirrorsReport { metadata_offset, mut mirrors } = responses.pop().unwrap_or_default().1;
-        // Where two brokers take themselves for the leader, the one with the newer metadata counts.
+        // If two brokers both claim to be the leader, the one with the newer metadata wins.
         for other in responses.into_iter().rev().flat_map(|(_, report)| report.mirrors) {
             if let Some(mirror) = mirrors.iter_mut().find(|mirror| mirror.name == other.name) {
                 complete(mirror, other);
@@ -70,7 +71,8 @@ impl MirrorFigures {
         }
     }
 
-    /// Of all partitions of these topics: the sums, and the longest time behind. Stopped partitions add no lag.
+    /// Aggregates all partitions of these topics: the totals, and the longest time behind. Stopped partitions add no
+    /// lag.
     pub fn of_topics<'a>(topics: impl IntoIterator<Item = &'a MirroredTopicStatus>) -> Option<MirrorFigures> {
         let sum = |one: Option<i64>, other: Option<i64>| Some(one?.saturating_add(other?));
         let partitions = topics.into_iter().flat_map(|topic| &topic.partitions);

@@ -1,6 +1,7 @@
-//! Asks brokers what they know beyond Kafka's APIs ([`ottla_admin`]), and joins their answers.
+//! Queries brokers for diagnostics beyond Kafka's APIs ([`ottla_admin`]), and merges their responses.
 //!
-//! Invariant: a question goes only to a broker whose ApiVersions names the private API, so never to Kafka.
+//! Invariant: an admin request is sent only to a broker whose ApiVersions response lists the private API, so never to
+//! Kafka.
 
 mod asking;
 mod clients;

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and what is wrong with it, in sentences. Pure.
+//! Summarizes a cluster's nodes, and describes its problems in human-readable sentences. Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,21 +10,21 @@ use ottla_admin::nodes::{
 };
 use ottla_base::phrases::{byte_size, counted};
 
-/// A disk is nearly full below both: this part of its size, and so many bytes.
+/// A disk is nearly full when its free space is below both this fraction of its size and this number of bytes.
 const FREE_SHARE_MIN: f64 = 0.05;
 const FREE_BYTES_MIN: u64 = 10 << 30;
-/// A sentence names so many nodes, and counts more.
+/// A sentence lists at most this many nodes. Beyond that, it gives their count.
 const NODES_NAMED_MAX: usize = 4;
 const NO_CONTROLLER: &str = "no_controller";
 const CATCHING_UP: &str = "catching_up";
-/// The quorum's own description tells this, for controllers without a broker too.
+/// This condition is taken from the quorum description, which also covers controller-only nodes.
 const VOTER_SILENT: &str = "voter_silent";
 const DISK_STALLED: &str = "disk_stalled";
 /// The conditions whose details differ from node to node.
 const OF_ONE_NODE: [&str; 6] =
     [DISK_STALLED, "disk_probation", "records_unreadable", "index_damaged", "replica_damaged", "task_panicked"];
 
-/// How well a cluster is.
+/// The health of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterGrade {
@@ -35,20 +35,20 @@ pub enum ClusterGrade {
     Impaired,
 }
 
-/// One thing that is wrong.
+/// One problem in a cluster.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterProblem {
     pub grade: ClusterGrade,
     pub subject: ProblemSubject,
-    /// Each text is without its last full stop.
+    /// None of the texts ends with a period.
     pub sentence: String,
     pub details: Vec<String>,
-    /// Some of the partitions that it is about, each of another topic.
+    /// Some of the affected partitions, each from a different topic.
     pub partitions: Vec<TroubledPartition>,
     pub advice: String,
 }
 
-/// Where to look for more.
+/// Where to look for more details.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemSubject {
@@ -62,34 +62,34 @@ pub enum ProblemSubject {
 pub struct NodeOverview {
     pub id: i32,
     pub standing: NodeStanding,
-    /// Why it is silent or not ready.
+    /// Why the node is unresponsive or not ready.
     pub why: Option<String>,
     pub address: Option<String>,
     pub is_controller: bool,
     pub is_silent_voter: bool,
-    /// `None` for a node that is no broker.
+    /// `None` for a node that is not a broker.
     pub broker: Option<SurveyedBroker>,
-    /// What it has told of itself, but for its disks.
+    /// The status that the node reported, except for its disks.
     pub facts: Option<NodeDiagnostics>,
     pub disks: Vec<DiskStatus>,
 }
 
-/// Whether a node serves.
+/// Whether a node is serving requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeStanding {
     Up,
     NotReady,
     Stopping,
-    /// It does not answer, and is not fenced.
+    /// The node does not respond, and is not fenced.
     Silent,
-    /// The controller does not hear of it, and has moved its leaderships.
+    /// The controller has lost contact with the node, and has moved its partition leadership elsewhere.
     Fenced,
-    /// A controller without a broker, while the quorum has no leader that could tell.
+    /// A controller-only node, while the quorum has no leader that could report its state.
     Unknown,
 }
 
-/// What problems are found in.
+/// The inputs from which problems are detected.
 pub(super) struct ProblemFinder<'a> {
     pub nodes: &'a [NodeOverview],
     pub survey: &'a ClusterSurvey,
@@ -103,7 +103,7 @@ impl NodeOverview {
         NodeOverview { id, standing, why, address, is_controller, is_silent_voter, broker, facts, disks }
     }
 
-    /// Its state, for a table.
+    /// The node's state, as shown in tables.
     pub fn state(&self) -> &'static str {
         match self.standing {
             NodeStanding::Up if self.condition(CATCHING_UP).is_some() => "catching up",
@@ -116,7 +116,7 @@ impl NodeOverview {
         }
     }
 
-    /// Its roles, for a table.
+    /// The node's roles, as shown in tables.
     pub fn roles(&self) -> &'static str {
         match (&self.broker, self.is_controller) {
             (Some(_), true) => "broker, controller",
@@ -125,7 +125,7 @@ impl NodeOverview {
         }
     }
 
-    /// Whether it seems safe to restart it, for a table.
+    /// Whether the node seems safe to restart, as shown in tables.
     pub fn restart(&self) -> Option<&'static str> {
         self.facts.as_ref().map(|facts| match facts.seems_safe_to_restart {
             true if facts.restart_notes.is_empty() => "safe",
@@ -145,7 +145,7 @@ impl NodeOverview {
     }
 }
 
-/// The state of a disk, for a table, and how grave it is.
+/// Returns a disk's state, as shown in tables, and its severity.
 pub fn disk_state(disk: &DiskStatus) -> (&'static str, ClusterGrade) {
     let is_short = |(free, total): (u64, u64)| free < FREE_BYTES_MIN && (free as f64) < total as f64 * FREE_SHARE_MIN;
     match disk {
@@ -163,7 +163,7 @@ impl ClusterProblem {
 }
 
 impl ProblemFinder<'_> {
-    /// The gravest first; among those of one grade, what clients feel comes before its cause.
+    /// Returns all problems, most severe first. Within one severity, a client-visible symptom comes before its cause.
     pub(super) fn all(&self) -> Vec<ClusterProblem> {
         let mut problems = Vec::from_iter(self.quorum());
         problems.extend(self.partitions().chain(self.disks()).chain(self.absent_nodes()).chain(self.conditions()));
@@ -204,7 +204,7 @@ impl ProblemFinder<'_> {
         })
     }
 
-    /// Why partitions miss their replicas, and what to do.
+    /// Explains why partitions are missing replicas, and what to do about it.
     fn cause(&self, troubled: &TroubledPartitions) -> (String, &'static str) {
         type NodeTest = fn(&NodeOverview) -> bool;
         let causes: [(NodeTest, [&str; 2], &str); 7] = [
@@ -302,7 +302,7 @@ impl ProblemFinder<'_> {
         })
     }
 
-    /// The other conditions of health, each once with all nodes that have it.
+    /// The remaining health conditions, each reported once with all the nodes that have it.
     fn conditions(&self) -> impl Iterator<Item = ClusterProblem> {
         let mut by_name = BTreeMap::<&str, (&NodeCondition, Vec<&NodeOverview>)>::new();
         for node in self.nodes {
@@ -330,7 +330,7 @@ impl ProblemFinder<'_> {
     }
 }
 
-/// `node 3`, `nodes 1, 2 and 3`, `7 nodes`.
+/// Formats nodes as, for example, `node 3`, `nodes 1, 2 and 3` or `7 nodes`.
 fn named(nodes: &[&NodeOverview]) -> String {
     let ids: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
     match &ids[..] {

@@ -1,4 +1,4 @@
-//! The refusals of all brokers, joined.
+//! The refusals recorded by all brokers, merged.
 
 use std::cmp::Reverse;
 
@@ -11,19 +11,19 @@ use ottla_admin::refusals::{RefusalsRequest, RefusedRequest};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterRefusals {
-    /// The latest first; those that are allowed by now come last.
+    /// Most recent first. Requests that are now allowed come last.
     pub refusals: Vec<RefusedRequest>,
-    /// When the node that has run longest began to count.
+    /// When the longest-running node started counting.
     pub since_ms: i64,
-    /// False if these are only the asker's own, because it lacks Describe on the cluster.
+    /// False if these are only the caller's own refusals, because it lacks Describe on the cluster.
     pub is_everybodys: bool,
-    /// Refusals that the nodes had no room for.
+    /// The number of refusals that the nodes had no space to record.
     pub left_out: u64,
     pub silent: Vec<SilentNode>,
 }
 
 impl KafkaClient {
-    /// What the brokers have refused since they started, and why.
+    /// Returns the requests that the brokers have rejected since they started, with the reasons.
     pub async fn refusals(&self) -> Result<ClusterRefusals, ClientError> {
         let gathered = self.ask_all(&RefusalsRequest {}).await?;
         let nodes = || gathered.answers.iter().map(|(_, node)| node);
@@ -37,7 +37,7 @@ impl KafkaClient {
     }
 }
 
-/// One row for all nodes and hosts, with the reason of the latest.
+/// Merges matching rows across nodes and hosts, keeping the reason of the most recent one.
 fn joined(mut parts: Vec<RefusedRequest>) -> Vec<RefusedRequest> {
     fn key(row: &RefusedRequest) -> [&String; 6] {
         [&row.principal, &row.client_id, &row.api, &row.resource_type, &row.resource, &row.error]

@@ -1,7 +1,7 @@
-//! The state of a cluster: from the facts of its nodes, or else from Kafka's own APIs.
+//! Determines a cluster's status from the diagnostics of its nodes, falling back to Kafka's own APIs.
 //!
-//! Invariant: it takes seconds also while nodes hang or the quorum is lost, because each request has one attempt and
-//! three seconds, and all nodes are asked at the same time.
+//! Invariant: this takes only seconds even while nodes hang or the quorum is lost, because each request gets one
+//! attempt with a three-second timeout, and all nodes are queried concurrently.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use ottla_base::ids::BrokerId;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl KafkaClient {
-    /// Whether the cluster is well, with its nodes, disks and quorum. An error only if no broker answers Metadata.
+    /// Returns the cluster's health, with its nodes, disks and quorum. Fails only if no broker responds to Metadata.
     pub async fn cluster_status(&self, with_history: bool) -> Result<ClusterStatus, ClientError> {
         let cluster = self.describe_cluster().await?;
         let once = self.with_retries(RetryPolicy::NEVER).with_request_timeout(RESPONSE_TIMEOUT);
@@ -45,7 +45,7 @@ impl KafkaClient {
                 Err(error) => found.lost_quorum = is_retriable(error.code()).then(|| error.into()),
             }
         }
-        // A client knows a broker by the address on its own listener.
+        // Report each broker's address on the listener that this client uses.
         for BrokerDescription { id, host, port, .. } in &cluster.brokers {
             found.survey.brokers.entry(id.0).or_default().address = Some(format!("{host}:{port}"));
         }
@@ -62,7 +62,7 @@ impl KafkaClient {
         }
     }
 
-    /// None if the broker does not tell.
+    /// Returns a broker's disks, or an empty list if it does not report them.
     async fn disks_of(&self, node: BrokerId) -> Vec<DiskStatus> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let directories = self.send(Destination::Node(node), 1..=4, &request).await.unwrap_or_default().results;
@@ -82,7 +82,8 @@ impl KafkaClient {
     }
 }
 
-/// What Metadata tells: neither fenced brokers, nor `min.insync.replicas`, nor topics that the client may not see.
+/// Builds a survey from Metadata, which does not report fenced brokers, `min.insync.replicas`, or topics that the
+/// client may not describe.
 fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSurvey {
     let surveyed = |broker: &BrokerDescription| SurveyedBroker { rack: broker.rack.clone(), ..Default::default() };
     let brokers: BTreeMap<_, _> = live.iter().map(|broker| (broker.id.0, surveyed(broker))).collect();

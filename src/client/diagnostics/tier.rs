@@ -1,4 +1,4 @@
-//! What is on the brokers, what is in the tier and what is encrypted, from all leaders.
+//! Collects from all leaders how much data is on the brokers, in the tier, and encrypted.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,29 @@ use ottla_admin::tier::{
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::PartitionIndex;
 
-/// The topics that use the tier or are encrypted. Partitions without a leader that answers are missing from the sums.
+/// The topics that use the tier or are encrypted. The totals exclude partitions without a responsive leader.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct TierOverview {
     /// `None` without a tier, or without Describe on the cluster.
     pub bucket: Option<BucketStatus>,
-    /// Of all `topics` that use the tier.
+    /// The total over all `topics` that use the tier.
     pub total: TierSizes,
     pub topics: BTreeMap<String, TopicTierStatus>,
-    /// Those of the topic that was asked for.
+    /// The partitions of the requested topic.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<PartitionIndex, PartitionTierStatus>,
     pub silent: Vec<SilentNode>,
 }
 
 impl KafkaClient {
-    /// Of all topics, or of one with its partitions; with one question to each broker.
+    /// Returns the overview of all topics, or of one topic with its partitions, with one request per broker.
     pub async fn tier_overview(&self, topic: Option<&str>) -> Result<TierOverview, ClientError> {
         Ok(TierOverview::of(self.ask_all(&TierRequest { topic: topic.map(str::to_owned) }).await?))
     }
 }
 
 impl TierOverview {
-    /// True if there is neither a bucket nor a topic to tell of.
+    /// True if there is neither a bucket nor a topic to report.
     pub fn is_empty(&self) -> bool {
         self.bucket.is_none() && self.topics.is_empty()
     }
@@ -42,7 +42,7 @@ impl TierOverview {
     fn of(Gathered { answers: responses, silent }: Gathered<TierReport>) -> TierOverview {
         let mut all = TierOverview { silent, ..TierOverview::default() };
         for (_, report) in responses {
-            // The broker that writes restore points knows most.
+            // The broker that writes restore points has the most complete information.
             if all.bucket.as_ref().is_none_or(|bucket| bucket.restore_point_age_ms.is_none()) {
                 all.bucket = report.bucket.or(all.bucket);
             }

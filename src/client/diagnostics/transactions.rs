@@ -1,8 +1,9 @@
-//! Open transactions: what the leaders hold, joined with what the coordinators know and with the groups that wait.
+//! Finds open transactions by joining the state of partition leaders with that of coordinators and with the blocked
+//! groups.
 //!
-//! Invariant: a transaction counts as hanging only if its leader had it open both before and after every shard of the
-//! coordinators said that it has no such transaction. A coordinator completes a transaction only after its markers are
-//! written, so one that merely ended in between is never taken for hanging. Only a hanging one is aborted.
+//! Invariant: a transaction counts as hanging only if its leader had it open both before and after every coordinator
+//! shard reported that it has no such transaction. A coordinator completes a transaction only after its markers are
+//! written, so one that merely ended in between is never mistaken for hanging. Only hanging transactions are aborted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,9 +27,10 @@ use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
 use ottla_base::phrases::{counted, printable, time_span};
 
-/// A transaction that is open for longer holds consumers back.
+/// A transaction that is open for longer than this is considered to block consumers.
 const LONG_TRANSACTION_MS: i64 = 5000;
-/// Waiting groups are sought for the oldest transactions: in so many topics, among so many groups, for so long.
+/// Limits on the search for groups blocked by the oldest transactions: the number of topics, the number of groups, and
+/// the time.
 const TOPICS_SOUGHT_MAX: usize = 10;
 const GROUPS_SOUGHT_MAX: usize = 100;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
@@ -38,9 +40,9 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct OpenTransactions {
     /// The hanging ones first, then the oldest.
     pub transactions: Vec<UnendedTransaction>,
-    /// Partitions of transactions for which the answers had no room.
+    /// The number of transaction partitions that did not fit in the responses.
     pub left_out: usize,
-    /// More groups may wait than are named.
+    /// True if more groups may be blocked than are listed.
     pub groups_incomplete: bool,
     pub silent: Vec<SilentNode>,
 }
@@ -54,14 +56,14 @@ pub struct UnendedTransaction {
     pub transactional_id: Option<String>,
     /// The coordinator's state, or else `Hanging` or `Unknown`.
     pub state: String,
-    /// Without a coordinator: the time since its oldest last batch, which is the least that it can be.
+    /// Without a coordinator, this is a lower bound: the longest time since the last batch in any of its partitions.
     pub age_ms: i64,
     pub timeout_ms: Option<i64>,
     /// The partitions that it has written to.
     pub partitions: Vec<UnstableWrite>,
-    /// These two are sought only for a transaction that [`UnendedTransaction::holds_back`].
+    /// This field and the next are looked up only for a transaction that [`UnendedTransaction::holds_back`].
     pub waiting_groups: BTreeSet<String>,
-    /// The connected client that uses its id, such as `checkout (User:shop at 10.0.0.7)`.
+    /// The connected client that uses the transactional ID, such as `checkout (User:shop at 10.0.0.7)`.
     pub client: Option<String>,
 }
 
@@ -69,16 +71,17 @@ pub struct UnendedTransaction {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionStanding {
-    /// No coordinator has it, so it will never end.
+    /// No coordinator knows the transaction, so it will never end.
     Hanging,
-    /// A coordinator has it.
+    /// A coordinator knows the transaction.
     Coordinated,
-    /// A coordinator that might have it has not answered.
+    /// A coordinator that might know the transaction did not respond.
     Unknown,
 }
 
 impl KafkaClient {
-    /// The open transactions in these topics; `None`: in all. Without any it takes one question to each broker.
+    /// Returns the open transactions in these topics, or in all topics for `None`. If there are none, this takes one
+    /// request per broker.
     pub async fn open_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
         let mut found = self.judged_transactions(topics).await?;
         let is_named = found.transactions.iter().any(|one| one.holds_back() && one.transactional_id.is_some());
@@ -89,8 +92,9 @@ impl KafkaClient {
         Ok(OpenTransactions { groups_incomplete: is_complete != Some(true), ..found })
     }
 
-    /// Aborts the transaction of a producer in the partitions where it hangs, and returns those. It asks again whether
-    /// it does. Needs Alter or ClusterAction on the cluster. An error says how many partitions were done.
+    /// Aborts a producer's transaction in the partitions where it is hanging, and returns those partitions. First
+    /// checks again that it is hanging. Requires Alter or ClusterAction on the cluster. An error reports in how many
+    /// partitions the abort succeeded.
     pub async fn abort_hanging(&self, producer_id: ProducerId) -> Result<Vec<UnstableWrite>, ClientError> {
         let found = self.judged_transactions(None).await?;
         let writes = found.hanging(producer_id).map_err(ClientError::Invalid)?.partitions.clone();
@@ -132,7 +136,8 @@ impl KafkaClient {
         Ok(OpenTransactions { transactions: owners.join(writes), left_out, groups_incomplete: false, silent })
     }
 
-    /// Names the groups whose offset is where a transaction begins. False if it could not look at all of them.
+    /// Records the groups whose committed offset is at the start of a transaction. Returns false if not all groups
+    /// could be checked.
     async fn find_waiting(&self, transactions: &mut [UnendedTransaction]) -> bool {
         let mut holders = BTreeMap::new();
         let mut topics = Vec::new();
@@ -156,7 +161,7 @@ impl KafkaClient {
             let facts = self.group_facts(&group).await;
             is_complete &= facts.is_ok();
             for read in facts.ok().flatten().into_iter().flat_map(|facts| facts.partitions) {
-                // Some clients commit the offset of the marker that ended the transaction before.
+                // Some clients commit the offset of the marker that ended the previous transaction.
                 if let Some(&(number, last_stable)) = holders.get(&(read.topic, read.partition))
                     && (last_stable.saturating_sub(1)..=last_stable).contains(&read.committed)
                 {
@@ -196,11 +201,11 @@ pub async fn abort_write(client: &KafkaClient, write: &UnstableWrite) -> Result<
     client.write_abort_marker(write).await
 }
 
-/// What the coordinators have said.
+/// The combined responses of the coordinators.
 struct KnownOwners<'a> {
     by_producer: BTreeMap<ProducerId, Vec<&'a TransactionOwner>>,
     partitions: BTreeSet<(ProducerId, &'a str, PartitionIndex)>,
-    /// Every shard has answered.
+    /// Every shard has responded.
     is_complete: bool,
 }
 
@@ -221,10 +226,11 @@ impl<'a> KnownOwners<'a> {
         KnownOwners { by_producer, partitions, is_complete }
     }
 
-    /// The owner is the producer's transaction at a coordinator, even if that lacks this partition.
+    /// Classifies a write. The returned owner is the producer's transaction at a coordinator, even if that transaction
+    /// does not include this partition.
     fn standing(&self, write: &UnstableWrite) -> (TransactionStanding, Option<&'a TransactionOwner>) {
         let owners = self.by_producer.get(&write.producer_id).map_or(&[][..], Vec::as_slice);
-        // One that is ending is given the benefit of the doubt, for the moment that its markers take.
+        // Do not treat an ending transaction as hanging during the short time that it takes to write its markers.
         let is_ending = owners.iter().any(|owner| owner.state != "Ongoing");
         let standing = match self.partitions.contains(&(write.producer_id, &write.topic, write.partition)) {
             is_part if is_part || is_ending => TransactionStanding::Coordinated,
@@ -262,7 +268,7 @@ impl<'a> KnownOwners<'a> {
 }
 
 impl OpenTransactions {
-    /// The hanging transaction of a producer, or the sentence why it has none.
+    /// Returns a producer's hanging transaction, or a message that explains why it has none.
     pub fn hanging(&self, producer_id: ProducerId) -> Result<&UnendedTransaction, String> {
         let Some(first) = self.transactions.iter().find(|one| one.producer_id == producer_id) else {
             return Err(format!("Producer {producer_id} has no open transaction in any topic that you can read"));
@@ -277,7 +283,7 @@ impl OpenTransactions {
     }
 }
 
-/// The finding, as a sentence without its full stop.
+/// The finding, as a sentence without a final period.
 impl fmt::Display for OpenTransactions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.transactions.first() {
@@ -298,23 +304,23 @@ impl UnendedTransaction {
         self.standing == TransactionStanding::Hanging
     }
 
-    /// True if it hangs, or has been open for long.
+    /// True if the transaction is hanging or has been open for a long time.
     pub fn holds_back(&self) -> bool {
         self.is_hanging() || self.age_ms >= LONG_TRANSACTION_MS
     }
 
-    /// The offsets from its first on, which `read_committed` consumers cannot read.
+    /// The number of offsets from the transaction's first offset onward, which `read_committed` consumers cannot read.
     pub fn held_offsets(&self) -> Offset {
         let held = self.partitions.iter().map(|write| write.end.saturating_sub(write.first_offset).max(0));
         held.fold(0, Offset::saturating_add)
     }
 
-    /// `orders-0`, or `orders-0 and 2 more`.
+    /// Formats the partitions as `orders-0`, or `orders-0 and 2 more`.
     pub fn places(&self) -> String {
         first_and_more(self.partitions.iter().map(place))
     }
 
-    /// How it will end, without the last full stop.
+    /// Explains how the transaction will end, without a final period.
     pub fn advice(&self) -> String {
         let restart = "To abort the transaction now, start a producer with the same transactional.id";
         match (self.standing, self.timeout_ms) {
@@ -348,7 +354,7 @@ impl UnendedTransaction {
     }
 }
 
-/// What it does to consumers, as a sentence without its full stop.
+/// The transaction's effect on consumers, as a sentence without a final period.
 impl fmt::Display for UnendedTransaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.is_hanging() {
@@ -363,7 +369,7 @@ impl fmt::Display for UnendedTransaction {
 
 fn name_clients(transactions: &mut [UnendedTransaction], mut clients: Vec<ConnectedClient>) {
     clients.sort_by_key(|client| client.since_ms);
-    // Of two producers with one id, the later has fenced the earlier.
+    // If two producers use the same ID, the later one has fenced the earlier one.
     let users = clients.iter().flat_map(|client| client.transactional_ids.iter().map(move |id| (id, client)));
     let users: BTreeMap<_, _> = users.collect();
     for transaction in transactions {

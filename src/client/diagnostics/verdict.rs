@@ -1,4 +1,4 @@
-//! Joins what the nodes of a cluster have said into one status, with one sentence. Pure.
+//! Merges the reports of a cluster's nodes into one status, with a one-sentence summary. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,42 +10,42 @@ use ottla_admin::nodes::{
 };
 use ottla_base::phrases::counted;
 
-/// A cluster at one moment.
+/// A snapshot of a cluster's status.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterStatus {
     pub cluster_id: String,
     pub grade: ClusterGrade,
-    /// That the cluster is healthy, or else its first problem. Without a full stop.
+    /// States that the cluster is healthy, or else its first problem. Has no final period.
     pub sentence: String,
-    /// The gravest first.
+    /// Most severe first.
     pub problems: Vec<ClusterProblem>,
     pub source: StatusSource,
     /// Without the internal topics.
     pub topics: usize,
     pub partitions: usize,
-    /// Brokers and controllers, by their ids.
+    /// Brokers and controllers, sorted by ID.
     pub nodes: Vec<NodeOverview>,
     pub quorum: Option<QuorumDiagnostics>,
-    /// The last ten seconds of the nodes that have answered.
+    /// Metrics for the last ten seconds, from the nodes that responded.
     pub now: Option<HistoryPoint>,
-    /// Their last hour, if it was asked for.
+    /// Metrics for the last hour, if requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<HistoryPoint>,
 }
 
-/// What a status rests on.
+/// The data on which a status is based.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StatusSource {
-    /// The facts of at least one node.
+    /// Diagnostics from at least one node.
     Facts,
-    /// Metadata, DescribeLogDirs and DescribeQuorum: the brokers are Kafka's, or of an earlier release.
+    /// Metadata, DescribeLogDirs and DescribeQuorum: the brokers run Kafka or an earlier Ottla version.
     AdminApi,
-    /// Metadata alone: the client lacks Describe on the cluster, or no node has answered anything else.
+    /// Metadata alone: the client lacks Describe on the cluster, or no node responded to any other request.
     Metadata,
 }
 
-/// What a live broker has said to the question how it is.
+/// A live broker's response to the status request.
 pub(super) enum NodeReply {
     Facts(Box<NodeReport>),
     WithoutFacts,
@@ -53,7 +53,7 @@ pub(super) enum NodeReply {
     Silent(String),
 }
 
-/// All that was learnt of a cluster.
+/// All the information collected about a cluster.
 pub(super) struct ClusterFindings {
     pub cluster_id: String,
     pub source: StatusSource,
@@ -61,7 +61,7 @@ pub(super) struct ClusterFindings {
     pub survey: ClusterSurvey,
     pub disks: BTreeMap<i32, Vec<DiskStatus>>,
     pub quorum: Option<QuorumDiagnostics>,
-    /// Why no controller answers a broker without facts.
+    /// Why no controller responds, as reported by a broker that does not support diagnostics.
     pub lost_quorum: Option<String>,
 }
 
@@ -134,7 +134,7 @@ impl ClusterFindings {
             nodes.insert(id, node);
         }
         for voter in self.quorum.iter().flat_map(|quorum| &quorum.members).filter(|member| member.is_voter) {
-            // A controller that is no broker takes no questions of clients; the quorum's leader knows how it is.
+            // A controller-only node accepts no client requests, so its state comes from the quorum leader.
             let standing = if voter.answers { NodeStanding::Up } else { NodeStanding::Silent };
             let node = nodes.entry(voter.node).or_insert_with(|| NodeOverview::new(voter.node, standing));
             (node.is_controller, node.is_silent_voter) = (true, node.is_silent_voter || !voter.answers);
@@ -154,7 +154,7 @@ impl NodeReply {
     }
 }
 
-/// The histories of all nodes as one. It ends before a point that a node is only about to take.
+/// Merges the histories of all nodes. The result ends before any point that a node is still about to record.
 fn joined<'a>(reports: impl Iterator<Item = &'a NodeReport> + Clone) -> Vec<HistoryPoint> {
     let ends = reports.clone().filter_map(|report| Some(report.history.last()?.at_ms));
     let newest_ms = ends.clone().max().unwrap_or(0);

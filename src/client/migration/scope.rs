@@ -17,16 +17,17 @@ pub struct MigrationScope {
     pub users: NameChoice,
 }
 
-/// Names that match one expression of a list as a whole, and none of another.
+/// Selects names that fully match an include pattern and no exclude pattern.
 #[derive(Clone, Default, Debug)]
 pub struct NameChoice {
     include: RegexSet,
     exclude: RegexSet,
-    /// The place in `exclude` of the pattern for internal topics.
+    /// The index in `exclude` of the pattern for internal topics.
     internal: Option<usize>,
 }
 
-/// ACLs by rules of the form `type;name;operation;permission;principal`. A field is an expression, or `*` for any.
+/// Selects ACLs by rules of the form `type;name;operation;permission;principal`. Each field is a regular expression, or
+/// `*` for any value.
 #[derive(Clone, Default, Debug)]
 pub struct AclChoice {
     rules: NameChoice,
@@ -49,10 +50,10 @@ impl MigrationScope {
 }
 
 impl NameChoice {
-    /// An empty `include` is every name. `what` names the lists in an error.
+    /// An empty `include` matches every name. `what` identifies the lists in error messages.
     pub fn new(what: &str, include: &[String], exclude: &[String]) -> Result<NameChoice, String> {
         let set = |patterns: &[String]| {
-            // Checked alone, since a pattern such as `a)|(b` would break out of its anchors.
+            // Validate each pattern on its own, since a pattern such as `a)|(b` would break out of its anchors.
             for pattern in patterns {
                 RegexSet::new([pattern])
                     .map_err(|_| format!("{what}: {pattern:?} is not a valid regular expression"))?;
@@ -99,7 +100,7 @@ impl AclChoice {
         Ok(AclChoice { rules: NameChoice::new("acls", &include?, &exclude?)?, is_empty })
     }
 
-    /// True if all are excluded, so that the source need not be asked.
+    /// True if all ACLs are excluded, so that the source does not need to be queried.
     pub fn is_empty(&self) -> bool {
         self.is_empty
     }

@@ -43,7 +43,7 @@ pub struct TopicViolation {
     pub rule: &'static str,
     /// Such as `-1 (unlimited)`.
     pub value: String,
-    /// Completes "must be", such as `at most 12`.
+    /// The phrase that follows "must be" in a message, such as `at most 12`.
     pub allowed: String,
 }
 

@@ -12,7 +12,7 @@ use crate::value::{SettingType, trim};
 
 /// Below the 32,767 bytes that a string can have in the older versions of Kafka's requests.
 const TEXT_BYTES_MAX: usize = 32_000;
-/// Of all policies together. Each is compiled once, and may be evaluated for every change to a topic.
+/// The limit across all policies. Each pattern is compiled once, and may be evaluated for every change to a topic.
 const PATTERNS_MAX: usize = 200;
 const PATTERN_MEMORY_BYTES_MAX: usize = 256 << 10;
 const NAME_BYTES_MAX: usize = 64;

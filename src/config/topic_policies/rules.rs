@@ -17,7 +17,7 @@ pub const REPLICATION_FACTOR: &str = "replication_factor";
 /// If set, it overrides `segment.bytes`.
 const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
-/// What policies see of a topic.
+/// The properties of a topic that policies check.
 #[derive(Clone, Default, Debug)]
 pub struct TopicOutline {
     pub partitions: usize,
@@ -88,7 +88,7 @@ impl PolicyRule {
         is_rejected.then(|| new.map_or_else(|| "unset".to_owned(), |value| in_words(subject, &value)))
     }
 
-    /// Completes "must be".
+    /// The phrase that follows "must be" in a message.
     pub(super) fn allowed(&self) -> String {
         let words = |value: &String| in_words(self.subject(), value);
         match self {
@@ -103,7 +103,7 @@ impl PolicyRule {
     }
 }
 
-/// The one spelling of a setting's value.
+/// The canonical form of a setting's value.
 pub(super) fn canonical(key: &str, text: &str) -> String {
     match topic_row(key).map(|row| row.kind.parse(text)) {
         Some(Ok(SettingValue::List(mut items))) => {

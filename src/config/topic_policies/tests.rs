@@ -1,4 +1,4 @@
-//! What policies accept as their definition, and which changes to topics they reject.
+//! Tests of which policy definitions are accepted, and which topic changes policies reject.
 
 use super::*;
 use crate::layers::Sources;

@@ -19,18 +19,18 @@ const HEIGHT: f64 = 120.0;
 /// One line of a chart.
 pub(crate) struct Curve<'a> {
     pub name: &'a str,
-    /// In the order of time.
+    /// In chronological order.
     pub points: Vec<(WallMillis, f64)>,
 }
 
-/// The time that a chart shows, which ends now, and the usual time between two of its points.
+/// The time range of a chart, which ends now, and the normal interval between two points.
 #[derive(Clone)]
 pub(crate) struct TimeAxis {
     pub during: Range<WallMillis>,
     pub step_ms: i64,
 }
 
-/// How the values of a chart are written.
+/// How the values of a chart are formatted.
 #[derive(Clone, Copy)]
 pub(crate) struct ValueAxis {
     pub unit: fn(f64) -> String,
@@ -85,7 +85,7 @@ pub(crate) fn chart(title: &str, time: &TimeAxis, curves: &[Curve<'_>], ValueAxi
     }
 }
 
-/// A bar that is filled to `fraction`, before the text that says the same.
+/// A bar filled to `fraction`, followed by text that states the same value.
 pub(crate) fn meter(fraction: f64, tone: Tone, text: &str) -> Markup {
     let width = if fraction > 0.0 { (fraction * 100.0).clamp(1.5, 100.0) } else { 0.0 };
     html! {

@@ -1,6 +1,6 @@
-//! Forms: their fields, which show again what was typed, and the reading of their body.
+//! Form fields, which preserve the user's input, and parsing of submitted forms.
 //!
-//! A form is a `form.stack` in a card, with its buttons in a last `div.row`; a line of filters is a `form.filters`.
+//! A form is a `form.stack` in a card, with its buttons in a final `div.row`. A row of filters is a `form.filters`.
 
 use maud::{Markup, html};
 
@@ -8,10 +8,10 @@ use super::visit::Visit;
 use ottla_base::phrases::printable;
 use ottla_web::{SiteRequest, WebError, WebQuery};
 
-/// Above the causes of dead letters, of which a form may name each.
+/// Higher than the number of dead-letter causes, because a form may select all of them.
 const FIELDS_MAX: usize = 1000;
 
-/// A field with its label. Its last call chooses the control.
+/// A builder for a labelled form field. The last method call chooses the type of control.
 #[derive(Clone, Copy)]
 pub(crate) struct FormField<'a> {
     visit: &'a Visit,
@@ -24,7 +24,7 @@ pub(crate) struct FormField<'a> {
     is_required: bool,
 }
 
-/// The field `name`, which must be the only one of that name on its page.
+/// Starts building the field `name`. The name must be unique on its page.
 pub(crate) fn field<'a>(visit: &'a Visit, name: &'a str, label: &'a str) -> FormField<'a> {
     FormField { visit, name, label, hint: "", placeholder: None, suggestions: None, initial: "", is_required: false }
 }
@@ -33,7 +33,7 @@ pub(crate) fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
-/// The fields of a POST.
+/// Reads the form fields from the body of a POST request.
 pub(crate) async fn read_form(request: &mut SiteRequest, bytes_max: usize) -> Result<WebQuery, WebError> {
     if request.content_type().is_some_and(|given| given != "application/x-www-form-urlencoded") {
         return Err(WebError::new(415, "Forms must be submitted as application/x-www-form-urlencoded"));
@@ -47,7 +47,7 @@ pub(crate) async fn read_form(request: &mut SiteRequest, bytes_max: usize) -> Re
 }
 
 impl<'a> FormField<'a> {
-    /// A sentence below the control.
+    /// Sets the help text below the control.
     pub(crate) fn hint(self, hint: &'a str) -> Self {
         FormField { hint, ..self }
     }
@@ -56,12 +56,12 @@ impl<'a> FormField<'a> {
         FormField { placeholder: Some(placeholder), ..self }
     }
 
-    /// The id of a `datalist` with values to offer.
+    /// Sets the ID of a `datalist` with suggested values.
     pub(crate) fn suggestions(self, id: &'a str) -> Self {
         FormField { suggestions: Some(id), ..self }
     }
 
-    /// The value until the person has sent another.
+    /// Sets the value to show until the user submits another.
     pub(crate) fn initial(self, initial: &'a str) -> Self {
         FormField { initial, ..self }
     }
@@ -78,31 +78,31 @@ impl<'a> FormField<'a> {
         self.input("search", None, self.value())
     }
 
-    /// Text that a phone offers digits for. `type="number"` would round above 2^53.
+    /// A text input for which phones show a numeric keypad. `type="number"` would round values above 2^53.
     pub(crate) fn number(self) -> Markup {
         self.input("text", Some("numeric"), self.value())
     }
 
-    /// Text that the person must type: no link fills it in.
+    /// A text input that the user must type into: a link cannot prefill it.
     pub(crate) fn confirmation(self) -> Markup {
         self.input("text", None, self.visit.form.as_ref().and_then(|form| form.get(self.name)).unwrap_or_default())
     }
 
-    /// Never shows what was typed.
+    /// A password input, which never echoes the submitted value.
     pub(crate) fn password(self) -> Markup {
         self.input("password", None, "")
     }
 
-    /// Browsers send its line ends as CRLF.
+    /// A text area. Browsers submit its line endings as CRLF.
     pub(crate) fn area(self, rows: u8) -> Markup {
         self.labelled(html! {
-            // The parser drops one line feed here.
+            // The HTML parser drops one leading line feed here.
             textarea id=(self.id()) name=(self.name) rows=(rows) placeholder=[self.placeholder] spellcheck="false"
                 required[self.is_required] aria-describedby=[self.hint_id()] { "\n" (self.value()) }
         })
     }
 
-    /// `options`: values with their labels.
+    /// A drop-down list. `options` are pairs of value and label.
     pub(crate) fn select(self, options: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Markup {
         self.labelled(html! {
             select id=(self.id()) name=(self.name) aria-describedby=[self.hint_id()] {
@@ -114,7 +114,7 @@ impl<'a> FormField<'a> {
         })
     }
 
-    /// Read it with [`Visit::flag`].
+    /// A checkbox. Read its value with [`Visit::flag`].
     pub(crate) fn checkbox(self) -> Markup {
         let is_preset = self.visit.form.is_none() && self.initial == "true";
         html! {

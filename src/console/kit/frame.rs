@@ -1,4 +1,4 @@
-//! What is around every page: the head of the document, the menu, the title, the notice of the last change.
+//! The layout shared by all pages: the document head, the menu, the title, and the notice about the last change.
 
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::percent_decode_str;
@@ -16,7 +16,7 @@ use ottla_web::{Caller, Method, SiteRequest, WebResponse, encode_segment};
 const NOTICE_CHARS_MAX: usize = 320;
 const THEME_ICON: &str = "M10 3a7 7 0 1 0 7 7 5.5 5.5 0 0 1-7-7z";
 
-/// The frame for one request.
+/// The page layout for one request.
 pub(crate) struct PageFrame<'a> {
     pub request: &'a SiteRequest,
     pub caller: &'a Caller,
@@ -48,7 +48,8 @@ impl PageFrame<'_> {
         }
     }
 
-    /// The notice travels in a cookie, so that no link can put words into the console's mouth.
+    /// Redirects to `to`. The notice is passed in a cookie, so that a crafted link cannot make the console display
+    /// arbitrary text.
     pub(crate) fn redirect(&self, to: &Link, notice: &str) -> WebResponse {
         let notice = encode_segment(&notice.chars().take(NOTICE_CHARS_MAX).collect::<String>());
         see_other(&to.to_string()).with_header("set-cookie", &self.request.caller.set_cookie("notice", &notice))
@@ -115,7 +116,7 @@ impl PageFrame<'_> {
         if page.tabs.is_empty() {
             return html! { div.heading { div { (title) (summary) } (actions) } };
         }
-        // What differs between the tabs comes after them, so that they stay in place.
+        // Content that differs between tabs comes after the tab bar, so that the tab bar does not move.
         html! {
             div.heading.tabbed {
                 div { (title) }
@@ -131,7 +132,7 @@ impl PageFrame<'_> {
     }
 }
 
-/// A whole document, with status 200.
+/// A complete HTML document, with status 200.
 pub(crate) fn document(request: &SiteRequest, title: &str, head: Markup, body: Markup) -> WebResponse {
     let asset = |name| asset_url(&request.caller.root, name);
     let theme = request.cookie("ottla_theme").filter(|theme| ["light", "dark"].contains(theme));

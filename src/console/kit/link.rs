@@ -1,7 +1,7 @@
-//! The address of a page. Pure.
+//! The URL of a page. Pure.
 //!
-//! A name that may be `..` or hold a slash, such as a group's, goes into the query: browsers and proxies resolve those
-//! in a path, however they are encoded.
+//! A name that may be `..` or contain a slash, such as a group ID, goes into the query string, because browsers and
+//! proxies resolve those in a path regardless of how they are encoded.
 
 use std::fmt;
 
@@ -22,13 +22,13 @@ impl Link {
         Link { path: format!("{root}{}", segments.join("/")), query: Vec::new() }
     }
 
-    /// The page that a request asks for, with its query.
+    /// The URL of the requested page, including its query string.
     pub(crate) fn of_request(root: &str, request: &SiteRequest) -> Link {
         let query = request.query.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         Link { query, ..Link::new(root, &request.path) }
     }
 
-    /// With this value of a parameter in place of any other; an empty one removes it.
+    /// Sets a query parameter, replacing any previous value. An empty value removes the parameter.
     pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Link {
         self.query.retain(|(other, _)| other != name);
         self.query.extend(Some((name.to_owned(), value.to_string())).filter(|(_, value)| !value.is_empty()));

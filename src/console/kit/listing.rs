@@ -1,7 +1,7 @@
-//! A table that the server filters, sorts and cuts into pages, by the parameters `q`, `sort` and `page`. Pure.
+//! A table that the server filters, sorts and paginates according to the query parameters `q`, `sort` and `page`. Pure.
 //!
-//! Only the rows of one page are rendered, so a list of any length costs its sort. A list that the brokers filter and
-//! sort themselves comes as one page; see [`Listing::paged`].
+//! Only one page of rows is rendered, so the cost of a long list is the cost of sorting it. A list that the brokers
+//! filter and sort themselves is passed in as a single page; see [`Listing::paged`].
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -15,37 +15,37 @@ use super::visit::Visit;
 use ottla_base::phrases::grouped;
 
 const ROWS_PER_PAGE: usize = 50;
-/// Each is sought in every row. Further words of a filter are ignored.
+/// The maximum number of words in a filter, since every row is searched for each word. Further words are ignored.
 const FILTER_WORDS_MAX: usize = 16;
 
 type RowOrder<'a, T> = Box<dyn Fn(&T, &T) -> Ordering + 'a>;
 type RowText<'a, T> = Box<dyn Fn(&T) -> String + 'a>;
 
-/// The rows come in the order that is shown until the person chooses another.
+/// A table builder. Rows are shown in the given order until the user chooses a sort order.
 pub(crate) struct Listing<'a, T> {
     title: &'a str,
     rows: Vec<&'a T>,
     columns: Vec<ListedColumn<'a, T>>,
     searched: Option<RowText<'a, T>>,
-    /// Before the names of its parameters.
+    /// The prefix of this list's query parameter names.
     prefix: String,
     is_titled: bool,
     tools: Markup,
     empty: Markup,
-    /// If `rows` are one page: how many rows there are in all, and how many match the filter.
+    /// Set if `rows` is a single page: the total number of rows, and the number that match the filter.
     totals: Option<(usize, usize)>,
 }
 
-/// The part of a list that the person asks for.
+/// The filter, sort order and page that the user requested.
 pub(crate) struct ListQuery<'a> {
     pub filter: &'a str,
-    /// The slug of a column's heading, after a `-` for descending order.
+    /// The slug of a column heading, prefixed with `-` for descending order.
     pub sort: &'a str,
     page: usize,
 }
 
 impl<'a> ListQuery<'a> {
-    /// Of the main list of a page, or of the one with this title.
+    /// Parses the query for the main list of a page, or for the list with the given title.
     pub(crate) fn new(visit: &'a Visit, title: Option<&str>) -> Self {
         let prefix = title.map(prefix_of).unwrap_or_default();
         let [filter, sort, page] = ["q", "sort", "page"].map(|name| visit.query.get(&format!("{prefix}{name}")));
@@ -53,7 +53,8 @@ impl<'a> ListQuery<'a> {
         ListQuery { filter: filter.unwrap_or_default(), sort: sort.unwrap_or_default(), page }
     }
 
-    /// The rows to show if so many match. A page beyond the end stands for the last.
+    /// The range of rows to show, given the number of matching rows. A page number beyond the end selects the last
+    /// page.
     pub(crate) fn rows(&self, matching: usize) -> Range<usize> {
         let start = (self.page.clamp(1, matching.div_ceil(ROWS_PER_PAGE).max(1)) - 1) * ROWS_PER_PAGE;
         start..matching.min(start.saturating_add(ROWS_PER_PAGE))
@@ -68,7 +69,7 @@ struct ListedColumn<'a, T> {
 }
 
 impl<'a, T> Listing<'a, T> {
-    /// The main list of a page; screen readers get its title.
+    /// Creates the main list of a page. Its title is for screen readers.
     pub(crate) fn new(title: &'a str, rows: impl IntoIterator<Item = &'a T>) -> Self {
         let (columns, prefix, tools) = Default::default();
         let rows = rows.into_iter().collect();
@@ -76,7 +77,7 @@ impl<'a, T> Listing<'a, T> {
         Listing { title, rows, columns, searched: None, prefix, is_titled: false, tools, empty, totals: None }
     }
 
-    /// One of several lists of a page: it shows its title, and has parameters of its own.
+    /// Creates one of several lists on a page. It shows its title and has its own query parameters.
     pub(crate) fn titled(title: &'a str, rows: impl IntoIterator<Item = &'a T>) -> Self {
         Listing { prefix: prefix_of(title), is_titled: true, ..Listing::new(title, rows) }
     }
@@ -87,7 +88,7 @@ impl<'a, T> Listing<'a, T> {
         self
     }
 
-    /// A column that stands to the right, and sorts by its value, the largest first. `None` is a dash.
+    /// Adds a right-aligned column that sorts by its value, largest first. `None` is shown as a dash.
     pub(crate) fn number<N: PartialOrd + 'a, R: Render>(
         self,
         heading: &'a str,
@@ -101,7 +102,7 @@ impl<'a, T> Listing<'a, T> {
         listing
     }
 
-    /// Lets the person sort by the last column.
+    /// Makes the most recently added column sortable.
     pub(crate) fn sorted(mut self, order: impl Fn(&T, &T) -> Ordering + 'a) -> Self {
         if let Some(column) = self.columns.last_mut() {
             column.order = Some(Box::new(order));
@@ -109,12 +110,12 @@ impl<'a, T> Listing<'a, T> {
         self
     }
 
-    /// Adds a filter, whose words must all be in this text of a row, in any case.
+    /// Adds a filter. A row matches if its `text` contains all words of the filter, ignoring case.
     pub(crate) fn searched(self, text: impl Fn(&T) -> String + 'a) -> Self {
         Listing { searched: Some(Box::new(text)), ..self }
     }
 
-    /// The rows are those that [`ListQuery::rows`] names, already filtered and sorted.
+    /// Declares that the rows are already filtered, sorted and limited to the range from [`ListQuery::rows`].
     pub(crate) fn paged(self, all: usize, matching: usize) -> Self {
         Listing { totals: Some((all, matching)), ..self }
     }
@@ -124,12 +125,13 @@ impl<'a, T> Listing<'a, T> {
         Listing { tools, ..self }
     }
 
-    /// What stands in the place of a table without rows: `parts::empty`.
+    /// Sets what to show instead of a table that has no rows, as built by `parts::empty`.
     pub(crate) fn or_else(self, empty: Markup) -> Self {
         Listing { empty, ..self }
     }
 
-    /// The rows that [`Listing::render`] would show, for a column that is worth loading only for those.
+    /// Returns the rows that [`Listing::render`] would show, so that an expensive column can be loaded for those rows
+    /// only.
     pub(crate) fn shown(mut self, visit: &Visit) -> Vec<&'a T> {
         self.cut_to_page(&ListQuery::new(visit, self.is_titled.then_some(self.title)));
         self.rows
@@ -169,7 +171,7 @@ impl<'a, T> Listing<'a, T> {
         format!("{}{name}", self.prefix)
     }
 
-    /// Returns the number of all rows, and of those that match.
+    /// Filters and sorts the rows, and keeps only the requested page. Returns the total and the matching row count.
     fn cut_to_page(&mut self, query: &ListQuery<'_>) -> (usize, usize) {
         let all = self.rows.len();
         self.arrange(query.filter, query.sort);
@@ -266,7 +268,7 @@ fn sorted_positions(count: usize, is_descending: bool, order: &dyn Fn(usize, usi
     positions
 }
 
-/// What stands before the parameters of a titled list.
+/// The prefix of a titled list's query parameter names.
 fn prefix_of(title: &str) -> String {
     format!("{}.", slug(title))
 }

@@ -1,11 +1,11 @@
 //! The entries of the menu. Pure.
 
-/// One entry. Its pages are below the first segment `path`.
+/// A menu entry. `path` is the first URL path segment of its pages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MenuEntry {
     pub name: &'static str,
     pub path: &'static str,
-    /// A path of SVG, 20 units wide and high.
+    /// An SVG path, 20 units wide and high.
     pub(super) icon: &'static str,
 }
 
@@ -41,7 +41,7 @@ impl MenuEntry {
     pub(crate) const ACLS: MenuEntry = entry("ACLs", "acls", "M10 2.5 4 5v5c0 4 3 6.5 6 7.5 3-1 6-3.5 6-7.5V5z");
     pub(crate) const QUOTAS: MenuEntry = entry("Quotas", "quotas", "M4.5 16a7.5 7.5 0 1 1 11 0M10 11.5l3-4");
 
-    /// The entries below their headings.
+    /// All entries, grouped by heading.
     pub(super) const ALL: [(&str, &[MenuEntry]); 4] = [
         ("", &[Self::OVERVIEW, Self::BALANCING]),
         ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS, Self::MIRRORS, Self::CONNECT]),
@@ -49,7 +49,7 @@ impl MenuEntry {
         ("Security", &[Self::USERS, Self::ROLES, Self::ACLS, Self::QUOTAS]),
     ];
 
-    /// The entry of a first segment; the overview for one that is unknown.
+    /// Returns the entry for the first segment of a URL path, or the overview if the segment is unknown.
     pub(crate) fn of_path(first: &str) -> MenuEntry {
         let mut entries = Self::ALL.iter().flat_map(|(_, entries)| *entries);
         entries.find(|entry| entry.path == first).copied().unwrap_or(Self::OVERVIEW)

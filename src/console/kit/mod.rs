@@ -1,4 +1,5 @@
-//! What pages are made of. A page takes a [`Visit`], asks the cluster as its caller, and returns a [`PageAnswer`].
+//! The building blocks of pages. A page handler takes a [`Visit`], queries the cluster as the caller, and returns a
+//! [`PageAnswer`].
 
 pub(crate) mod charts;
 pub(crate) mod forms;

@@ -1,9 +1,9 @@
-//! The small parts of pages. Pure.
+//! Small HTML components for pages. Pure.
 //!
-//! Classes for the rest: `.stack` (one below the other), `.columns` (side by side where there is room), `.row`,
-//! `.stats`, `.muted`, `.mono`, `.clip` (one line, cut), `.nowrap`, `.prose` (a sentence in a cell), `.unseen` (for
+//! CSS classes cover the rest: `.stack` (stacked vertically), `.columns` (side by side if they fit), `.row`, `.stats`,
+//! `.muted`, `.mono`, `.clip` (truncated to one line), `.nowrap`, `.prose` (a sentence in a cell), `.unseen` (for
 //! screen readers), `.padded`, `pre.code` with `ins` and `del` for lines, `a.button`, `.primary`, `.danger`, `.quiet`,
-//! `.small`. No state is told by colour alone.
+//! `.small`. No state is indicated by colour alone.
 
 use maud::{Markup, Render, html};
 
@@ -12,7 +12,7 @@ use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{printable, time_span};
 use ottla_base::timestamps::timestamp_text;
 
-/// How a state is to be taken.
+/// The severity with which a state is displayed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Tone {
     Plain,
@@ -27,17 +27,17 @@ impl Tone {
     }
 }
 
-/// Text that a client has chosen. Every such text goes through here, or through `printable`.
+/// Renders client-supplied text. All such text goes through this function or through `printable`.
 pub(crate) fn name(text: &str) -> Markup {
     html! { bdi { (printable(text)) } }
 }
 
-/// Stands for a value that does not exist.
+/// The placeholder for a missing value.
 pub(crate) fn none() -> Markup {
     html! { span.muted { "–" } }
 }
 
-/// `5 min ago`, with the time itself for a pointer.
+/// A relative time such as `5 min ago`, with the exact time as a tooltip.
 pub(crate) fn moment(at_ms: WallMillis, now_ms: WallMillis) -> Markup {
     let exact = timestamp_text(at_ms.clamp(0, 253_402_300_799_999));
     let age_ms = now_ms.saturating_sub(at_ms);
@@ -52,7 +52,7 @@ pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
     html! { span class={ "badge " (tone.class()) } { (printable(text)) } }
 }
 
-/// One sentence that matters, and what explains it.
+/// A banner with one important sentence, followed by details.
 pub(crate) fn banner(tone: Tone, sentence: &str, details: Markup) -> Markup {
     const CIRCLE: &str = "M10 2.5a7.5 7.5 0 1 0 0 15 7.5 7.5 0 0 0 0-15z";
     let sign = match tone {
@@ -69,7 +69,7 @@ pub(crate) fn banner(tone: Tone, sentence: &str, details: Markup) -> Markup {
     }
 }
 
-/// Names the nodes whose facts a page lacks; nothing if there is none.
+/// Warns about each node whose data is missing from a page. Renders nothing if all nodes responded.
 pub(crate) fn silent_nodes(silent: &[SilentNode]) -> Markup {
     html! {
         @for SilentNode { node, why } in silent {
@@ -79,7 +79,7 @@ pub(crate) fn silent_nodes(silent: &[SilentNode]) -> Markup {
     }
 }
 
-/// A figure; several stand in a `div.stats`.
+/// A single statistic. Group several in a `div.stats`.
 pub(crate) fn stat(label: &str, value: impl Render, hint: impl Render) -> Markup {
     html! { div.stat { span { (label) } strong { (value) } small { (hint) } } }
 }
@@ -89,17 +89,17 @@ pub(crate) fn card(title: &str, body: Markup) -> Markup {
     html! { section.card { header { h2 { (printable(title)) } } div.padded.stack { (body) } } }
 }
 
-/// Names and values.
+/// A list of name-value pairs.
 pub(crate) fn properties<'a>(rows: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
     html! { dl.properties { @for (label, value) in rows { dt { (label) } dd { (value) } } } }
 }
 
-/// What stands in the place of a list without rows. `next` says what to do.
+/// The placeholder for a list without rows. `next` tells the user what to do.
 pub(crate) fn empty(title: &str, next: Markup) -> Markup {
     html! { div.empty { strong { (title) } (next) } }
 }
 
-/// A line for a shell, with a button that copies it. Words from clients must have passed `shell_word`.
+/// A shell command with a copy button. Client-supplied arguments must be quoted with `shell_word`.
 pub(crate) fn command(line: &str) -> Markup {
     html! { div.command { code { (line) } button.small type="button" data-copy hidden { "Copy" } } }
 }

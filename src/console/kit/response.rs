@@ -1,4 +1,4 @@
-//! What a route answers: a page, a redirect after a change, a download, or updates of the page that is shown. Pure.
+//! The responses of a route: a page, a redirect after a change, a download, or updates to the displayed page. Pure.
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -11,52 +11,53 @@ use ottla_base::error::ErrorCode;
 use ottla_client::{ClientError, is_retriable};
 use ottla_web::WebError;
 
-/// The type of a stream of [`PageUpdate`]s.
+/// The content type of a stream of [`PageUpdate`]s.
 pub(crate) const UPDATES: &str = "application/x-ndjson";
 
 pub(crate) type PageOutcome = Result<PageResponse, PageFailure>;
 
 pub(crate) enum PageResponse {
     Page(Box<ConsolePage>),
-    /// A change is made. The browser goes to a page, which shows the notice once.
+    /// A change was applied. The browser is redirected to a page that shows the notice once.
     Done {
         to: Link,
         notice: String,
     },
-    /// An error among the chunks makes the browser's download fail.
+    /// A file download. An error in `chunks` makes the download fail in the browser.
     Download {
         name: String,
         length: Option<usize>,
         chunks: BoxStream<'static, Result<Bytes, String>>,
     },
-    /// For the script. It asks when a page has an element with `data-updates="URL"`, and in place of sending a form
-    /// that has `data-updates`.
+    /// Updates for the console's script. The script requests them when a page has an element with `data-updates="URL"`,
+    /// and instead of submitting a form that has `data-updates`.
     Updates(BoxStream<'static, PageUpdate>),
 }
 
-/// A page inside the frame.
+/// A page, which is rendered inside the common layout.
 pub(crate) struct ConsolePage {
     pub(super) entry: MenuEntry,
     pub(super) title: String,
-    /// The pages between the entry of the menu and this one.
+    /// The breadcrumbs between the menu entry and this page.
     pub(super) above: Vec<(String, Link)>,
     pub(super) summary: Markup,
     pub(super) actions: Markup,
-    /// With true for the current one.
+    /// The label and link of each tab, and whether it is the current one.
     pub(super) tabs: Vec<(&'static str, Link, bool)>,
     pub(super) body: Markup,
     pub(super) failure: Option<PageFailure>,
     pub(super) is_live: bool,
 }
 
-/// Why a request has no result: an HTTP status, and a sentence without its full stop.
+/// The reason a request failed: an HTTP status, and a message without a trailing period.
 #[derive(Clone, Debug)]
 pub(crate) struct PageFailure {
     pub status: u16,
     pub message: String,
 }
 
-/// A change of the element with the id `into`. An element with `data-rows-max` keeps that many children, the first.
+/// An update to the element with the ID `into`. An element with `data-rows-max` keeps only that many of its first
+/// children.
 #[derive(Serialize)]
 pub(crate) struct PageUpdate {
     into: &'static str,
@@ -77,19 +78,19 @@ impl From<ConsolePage> for PageResponse {
 }
 
 impl ConsolePage {
-    /// The title may be a client's text.
+    /// Creates an empty page. The title may be client-supplied text.
     pub(crate) fn new(entry: MenuEntry, title: impl Into<String>) -> ConsolePage {
         let (above, summary, actions, tabs, body) = Default::default();
         ConsolePage { entry, title: title.into(), above, summary, actions, tabs, body, failure: None, is_live: false }
     }
 
-    /// Adds a page to the way from the entry of the menu to this one.
+    /// Adds a breadcrumb between the menu entry and this page.
     pub(crate) fn below(mut self, name: &str, link: Link) -> ConsolePage {
         self.above.push((name.to_owned(), link));
         self
     }
 
-    /// A line below the title.
+    /// Sets the line below the title.
     pub(crate) fn summary(self, summary: Markup) -> ConsolePage {
         ConsolePage { summary, ..self }
     }
@@ -108,12 +109,12 @@ impl ConsolePage {
         ConsolePage { body, ..self }
     }
 
-    /// The script asks for this page again every few seconds, and changes what differs.
+    /// Makes the script fetch this page every few seconds and update the parts that changed.
     pub(crate) fn live(self) -> ConsolePage {
         ConsolePage { is_live: true, ..self }
     }
 
-    /// Shows why a request failed, above the body, and takes its status. A form shows what was typed.
+    /// Shows the failure above the body and uses its HTTP status. A form keeps the user's input.
     pub(crate) fn failed(self, failure: &PageFailure) -> ConsolePage {
         ConsolePage { failure: Some(failure.clone()), ..self }
     }
@@ -132,7 +133,7 @@ impl PageFailure {
         PageFailure { status, message: message.into() }
     }
 
-    /// The person can mend it.
+    /// An input error that the user can fix.
     pub(crate) fn invalid(message: impl Into<String>) -> PageFailure {
         PageFailure::new(400, message)
     }
@@ -155,7 +156,7 @@ impl From<ClientError> for PageFailure {
             _ => 400,
         };
         match error {
-            // The form that shows it says what it is about.
+            // The form that shows the message already gives the context.
             ClientError::Refused { refusal, .. } if status == 400 && !refusal.message.is_empty() => {
                 PageFailure::new(status, refusal.message)
             }
@@ -179,7 +180,7 @@ impl PageUpdate {
         PageUpdate { into, how: "prepend", html: html.into_string() }
     }
 
-    /// Takes the place of the element's children.
+    /// Replaces the element's children.
     pub(crate) fn replace(into: &'static str, html: Markup) -> PageUpdate {
         PageUpdate { into, how: "replace", html: html.into_string() }
     }

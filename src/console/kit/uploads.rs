@@ -1,6 +1,6 @@
-//! Small files that users have uploaded for later pages, in the memory of this node.
+//! An in-memory store on this node for small files that users have uploaded for use on later pages.
 //!
-//! Invariants: a file is returned only to its owner. The oldest files give way to new ones.
+//! Invariants: a file is returned only to its owner. The oldest files are evicted to make space for new ones.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One request for a page, by a caller who has logged in.
+//! The context of one page request from a logged-in caller.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_registry::SchemaRegistry;
 use ottla_web::{Caller, Operation, ResourceType, SiteRequest, WebQuery};
 
-/// A person is waiting, and can try again.
+/// The timeout is short because a user is waiting and can try again.
 const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5), ..RetryPolicy::DEFAULT };
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Searches, downloads, redrives and followed topics on one node. One principal gets 32 of them.
+/// The maximum number of concurrent searches, downloads, redrives and live tails on one node. One principal may use 32.
 const READERS_MAX: usize = 40;
-/// Pages of records that one node makes at a time.
+/// The maximum number of record pages that one node builds concurrently.
 const RECORD_PAGES_MAX: usize = 8;
 
-/// What all visits of a node share.
+/// The state shared by all console requests on a node.
 pub(crate) struct ConsoleState {
     pub env: Env,
     pub node: i32,
@@ -33,19 +33,19 @@ pub(crate) struct ConsoleState {
     record_pages: FairPool,
 }
 
-/// Cheap enough to clone into a stream.
+/// The context of one page request. It is cheap enough to clone into a stream.
 #[derive(Clone)]
 pub(crate) struct Visit {
     pub caller: Caller,
     pub state: Arc<ConsoleState>,
-    /// The parameters of the route, in the order of its path.
+    /// The route's path parameters, in path order.
     pub parameters: Vec<String>,
     pub query: WebQuery,
     /// The fields of a POST.
     pub form: Option<Arc<WebQuery>>,
-    /// True if the script asks, and takes [`super::PageResponse::Updates`].
+    /// True if the request comes from the console's script, which accepts [`super::PageResponse::Updates`].
     pub wants_updates: bool,
-    /// False for HTTP/1.0, in which only its length shows that a download is complete.
+    /// False for HTTP/1.0, where only the content length shows that a download is complete.
     pub has_chunks: bool,
     root: String,
     here: Link,
@@ -84,12 +84,14 @@ impl Visit {
         }
     }
 
-    /// The caller's client. Its other pages wait behind each request, so none may be slow by design.
+    /// The caller's shared client. The caller's other pages queue behind each request, so do not use it for requests
+    /// that are expected to be slow.
     pub(crate) fn client(&self) -> KafkaClient {
         self.caller.client().with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT)
     }
 
-    /// A client of its own for work that lasts, such as a search. The work keeps the permit until it ends.
+    /// Returns a dedicated client for a long-running operation, such as a search. Hold the permit until the operation
+    /// ends.
     pub(crate) fn reader(&self) -> Result<(KafkaClient, FairPermit), PageFailure> {
         let busy = "Too many searches, downloads and live tails are running on this node. Try again later";
         let permit = self.state.readers.try_take(self.caller.owner(), 1).ok_or_else(|| PageFailure::new(429, busy))?;
@@ -97,12 +99,12 @@ impl Visit {
         Ok((client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT), permit))
     }
 
-    /// Waits until this page may hold records, which can be a thousand times larger than their batches.
+    /// Waits for a permit to hold records in memory. Records can be a thousand times larger than their batches.
     pub(crate) async fn turn_for_records(&self) -> FairPermit {
         self.state.record_pages.take(self.caller.owner(), 1).await
     }
 
-    /// A larger record is named, and not read.
+    /// The maximum record size. A larger record is reported but not read.
     pub(crate) fn record_bytes_max(&self) -> usize {
         http_record_bytes(self.state.env.memory().shares().limit_bytes)
     }
@@ -115,12 +117,12 @@ impl Visit {
         self.state.env.wall_ms()
     }
 
-    /// A page of the console, such as `["topics", name]`.
+    /// A link to a console page, such as `["topics", name]`.
     pub(crate) fn link(&self, segments: &[&str]) -> Link {
         Link::new(&self.root, segments)
     }
 
-    /// This page, with its query.
+    /// A link to the current page, including its query string.
     pub(crate) fn here(&self) -> Link {
         self.here.clone()
     }
@@ -140,23 +142,23 @@ impl Visit {
         self.link(&["groups", "group"]).with("id", group)
     }
 
-    /// A field of the form, or else a parameter of the query, as it was sent.
+    /// Returns the form field, or else the query parameter, exactly as it was sent.
     pub(crate) fn exact(&self, name: &str) -> Option<&str> {
         self.form.as_ref().and_then(|form| form.get(name)).or(self.query.get(name))
     }
 
-    /// As [`Visit::exact`], without blanks around it; empty if it is missing.
+    /// Like [`Visit::exact`], but trims whitespace and returns an empty string if the value is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.exact(name).unwrap_or_default().trim()
     }
 
-    /// True for a checkbox that is ticked. A POST has it only in its form: a browser sends nothing for one that is not
-    /// ticked, and the query may come from a link on another site.
+    /// Returns true if a checkbox is checked. For a POST, only the form is consulted: browsers send nothing for an
+    /// unchecked box, and the query string may come from a link on another site.
     pub(crate) fn flag(&self, name: &str) -> bool {
         self.form.as_deref().unwrap_or(&self.query).get(name) == Some("true")
     }
 
-    /// `None` for an empty field. The error calls it by its `label`.
+    /// Parses a numeric field, or returns `None` if it is empty. The error message refers to the field by `label`.
     pub(crate) fn number<T: FromStr>(&self, name: &str, label: &str) -> Result<Option<T>, PageFailure> {
         let text = self.text(name);
         let wrong = |text| format!("{label}: '{text}' is not a valid number or is out of range");

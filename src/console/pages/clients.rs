@@ -1,4 +1,4 @@
-//! The pages of clients: who is connected, with which software, and what it writes and reads.
+//! The client pages: who is connected, with which software, and which topics they produce to and consume from.
 
 use futures_util::future::join;
 use maud::{Markup, html};
@@ -12,7 +12,7 @@ use ottla_admin::clients::{ClientChannel, ClientTopicUse, ClientsRequest, Connec
 use ottla_base::phrases::{byte_size, counted, grouped, time_span};
 use ottla_client::diagnostics::ConnectedClients;
 
-/// Topics of each connection that the list asks for, and those that one of its cells shows.
+/// The number of topics that the list requests per connection, and the number that one table cell shows.
 const TOPICS_LISTED: usize = 20;
 const TOPICS_SHOWN: usize = 2;
 
@@ -20,7 +20,7 @@ pub(super) fn routes() -> PageRoutes {
     routes![GET "/clients" => list, GET "/clients/client" => show]
 }
 
-/// Who writes and reads a topic.
+/// A table of the clients that produce to or consume from a topic.
 pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     let found = match visit.client().connected_clients(Some(topic)).await {
         Ok(found) => found,
@@ -108,7 +108,7 @@ async fn show(visit: Visit) -> PageOutcome {
         .show()
 }
 
-/// The columns that say who a client is.
+/// Adds the columns that identify a client.
 fn with_identity<'a>(listing: Listing<'a, ConnectedClient>, visit: &'a Visit) -> Listing<'a, ConnectedClient> {
     listing
         .column("Client", |client| {
@@ -127,7 +127,7 @@ fn with_identity<'a>(listing: Listing<'a, ConnectedClient>, visit: &'a Visit) ->
         .sorted(|a, b| a.principal.cmp(&b.principal))
 }
 
-/// Says which clients are missing.
+/// Banners that explain which clients are missing from the list.
 fn gaps(found: &ConnectedClients) -> Markup {
     html! {
         (silent_nodes(&found.silent))

@@ -1,4 +1,4 @@
-//! The list of groups, and the routes of their other pages.
+//! The group list, and the routes of the other group pages.
 
 mod cells;
 mod deletion;
@@ -36,7 +36,7 @@ pub(super) fn routes() -> PageRoutes {
     ]
 }
 
-/// The groups that read a topic, with their lag in it.
+/// A table of the groups that consume a topic, with their lag on that topic.
 pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     let page = find(visit, Some("Consumer groups"), Some(topic));
     let ((found, counts), problems) = match try_join(page, problems(visit, Some(topic))).await {
@@ -83,7 +83,7 @@ async fn problems(visit: &Visit, topic: Option<&str>) -> Result<ShareProblems, P
     Ok(Box::pin(share_problems(&visit.client(), topic)).await?)
 }
 
-/// The columns after the group's id. A phone has room for the first two.
+/// Adds the columns that follow the group ID. The first two fit on a phone screen.
 fn with_columns<'a>(table: Listing<'a, GroupOverview>, problems: &'a ShareProblems) -> Listing<'a, GroupOverview> {
     table
         .sorted(|a, b| a.group.cmp(&b.group))
@@ -102,7 +102,8 @@ fn with_columns<'a>(table: Listing<'a, GroupOverview>, problems: &'a ShareProble
         )
 }
 
-/// The page of groups that the parameters of a list ask for. The brokers filter, sort and count.
+/// Fetches the page of groups that a list's query parameters select. The brokers do the filtering, sorting and
+/// counting.
 pub(super) async fn find(
     visit: &Visit,
     title: Option<&str>,
@@ -132,7 +133,7 @@ pub(super) async fn find(
     }
 }
 
-/// How many groups there are, and how many need attention. Each of those is a link to them.
+/// Summarizes how many groups exist and how many need attention. Each problem count links to the affected groups.
 fn summary(visit: &Visit, counts: &GroupCounts, failing: usize) -> Markup {
     let troubles: Vec<_> = GROUP_TROUBLES.iter().zip(counts.troubled).filter(|(_, count)| *count > 0).collect();
     html! {

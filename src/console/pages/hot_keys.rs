@@ -1,4 +1,4 @@
-//! The part of a topic's page that says which keys and partitions get most of its records.
+//! The section of a topic's page that shows which keys and partitions receive most of its records.
 
 use maud::{Markup, html};
 
@@ -10,7 +10,7 @@ use ottla_client::diagnostics::{HotKeys, percent};
 use ottla_security::acl::{Operation, ResourceType};
 
 const TITLE: &str = "Hot keys and partition skew";
-/// Of keys, and of partitions.
+/// The number of rows in each of the key and partition tables.
 const ROWS_SHOWN: usize = 8;
 
 /// Takes a sample of the topic's records, with up to 64 fetches.

@@ -1,4 +1,5 @@
-//! The mirrors of other clusters: how far their topics are, and what is wrong or left out. Changes need the CLI.
+//! The pages for mirrors of other clusters: each topic's progress, problems, and what is not mirrored. Changes require
+//! the CLI.
 
 use maud::{Markup, html};
 
@@ -11,14 +12,14 @@ use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::diagnostics::MirrorFigures;
 use ottla_tools::mirrors::words;
 
-/// A banner names so many partitions, and counts more.
+/// The number of partitions that a banner lists. Any others are only counted.
 const NAMED_MAX: usize = 3;
 
 /// A topic, or one of its partitions.
 struct MirrorRow<'a> {
     mirror: &'a str,
     topic: &'a MirroredTopicStatus,
-    /// The index of a partition; for a topic, how many it has.
+    /// The partition index or, for a topic, its partition count.
     number: usize,
     figures: MirrorFigures,
 }
@@ -121,7 +122,7 @@ fn topics(visit: &Visit, mirrors: &[MirrorDetails]) -> Markup {
     with_figures(listing).or_else(nothing).render(visit)
 }
 
-/// Adds the state, the ends, the lag and the time behind. An unknown figure sorts as the largest.
+/// Adds the columns for state, end offsets, lag and time lag. An unknown value sorts as the largest.
 fn with_figures<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, MirrorRow<'b>> {
     let state = |row: &MirrorRow<'b>| {
         let tone = match row.figures.state {

@@ -1,4 +1,5 @@
-//! The pages, and the table of their routes. A row names no right: the broker judges each request of the page.
+//! The pages and their route table. Routes declare no permissions, because the broker authorizes each request that a
+//! page makes.
 
 use crate::kit::{PageOutcome, Visit};
 use ottla_base::env::BoxFuture;
@@ -57,7 +58,7 @@ pub(crate) fn routes() -> PageRoutes {
     parts.into_iter().flatten().collect()
 }
 
-/// The list of the whole cluster that the page of a route reads, if any.
+/// The cluster-wide list that a route's page loads, if any.
 pub(crate) fn list_of(path: &str) -> Option<ClusterList> {
     match (path, path.split('/').nth(1)) {
         ("/" | "/topics" | "/dead-letters", _) | (_, Some("balancing")) => Some(ClusterList::Topics),

@@ -1,4 +1,4 @@
-//! The first page: one sentence that says whether the cluster is well, a few figures, and the last hour.
+//! The home page: a one-sentence summary of cluster health, key statistics, and charts of the last hour.
 
 use futures_util::future::join4;
 use maud::{Markup, html};
@@ -15,7 +15,7 @@ use ottla_client::diagnostics::{
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::upgrade;
 
-/// After the first problem so many are listed; the tables show the rest.
+/// The number of problems listed after the first one. The tables show the rest.
 const FURTHER_PROBLEMS_MAX: usize = 6;
 
 type HistoryValue = fn(&HistoryPoint) -> f32;
@@ -155,7 +155,7 @@ fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
     }
 }
 
-/// Nothing until two points make a line.
+/// Charts of the history. Renders nothing until there are at least two points.
 fn graphs(history: &[HistoryPoint]) -> Markup {
     let [first, .., last] = history else { return html! {} };
     let time = TimeAxis { during: first.at_ms..last.at_ms, step_ms: HISTORY_STEP_MS };
@@ -181,7 +181,7 @@ fn bytes_per_second(bytes: f64) -> String {
     byte_size(bytes.round() as u64) + "/s"
 }
 
-/// `0`, `0.4`, `1,250`.
+/// Formats a rate, such as `0`, `0.4` or `1,250`.
 fn rate(value: f64) -> String {
     if value > 0.0 && value < 9.95 { format!("{value:.1}") } else { grouped(value.round() as u64) }
 }

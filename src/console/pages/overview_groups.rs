@@ -13,14 +13,14 @@ use ottla_base::phrases::{counted, time_span};
 use ottla_client::diagnostics::{group_rows, share_problems};
 use ottla_web::ClusterList;
 
-/// Of stalled groups, and of share groups.
+/// The limit for each of the two lists: stalled groups and share groups.
 const GROUPS_LISTED: usize = 5;
 /// The filter also matches names, so more rows are requested than are listed.
 const ROWS_REQUESTED: usize = 50;
-/// A little more than the time for which the rest of the page waits for a node.
+/// Slightly longer than the time that the rest of the page waits for a node.
 const TIMEOUT: Duration = Duration::from_millis(3500);
 
-/// Nothing if no group that the caller may describe needs attention.
+/// Lists the groups that need attention, among those that the caller may describe. Renders nothing if there are none.
 pub(super) async fn needing_attention(visit: &Visit) -> Markup {
     let why = match visit.state.env.timeout(TIMEOUT, Box::pin(listed(visit))).await {
         Some(Ok(markup)) => return markup,
@@ -67,7 +67,7 @@ async fn listed(visit: &Visit) -> Result<Markup, PageFailure> {
     })
 }
 
-/// The lag and the members of a group, without what is unknown.
+/// Describes a group's lag and member count, omitting unknown values.
 fn backlog(group: &GroupOverview) -> String {
     let parts = [
         group.lag.offsets.map(|offsets| counted(offsets, "offset") + " behind"),

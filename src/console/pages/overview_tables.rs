@@ -23,7 +23,7 @@ pub(super) fn all(visit: &Visit, status: &ClusterStatus, upgrade: Option<&Upgrad
     }
 }
 
-/// What is well needs no colour.
+/// The tone for a health grade. A healthy state needs no colour.
 pub(super) fn tone(grade: ClusterGrade) -> Tone {
     match grade {
         ClusterGrade::Well => Tone::Plain,

@@ -1,4 +1,4 @@
-//! The quotas of users, client ids and IP addresses: their list, setting and removing them.
+//! The pages that list, set and remove quotas for users, client IDs and IP addresses.
 
 use std::net::IpAddr;
 
@@ -44,7 +44,7 @@ const FIELDS: [QuotaField; 5] = [
     },
 ];
 
-/// The fields of an owner: the kind, its label, and the label of its default.
+/// The form fields that identify a quota's owner: the entity type, its label, and the label of its default option.
 const OWNERS: [(QuotaKind, &str, &str); 3] = [
     (QuotaKind::User, "User", "Default for all users"),
     (QuotaKind::ClientId, "Client ID", "Default for all client IDs"),
@@ -92,7 +92,7 @@ async fn add(visit: Visit) -> PageOutcome {
     let added = async {
         let owner = owner(|field| visit.form.as_ref().and_then(|form| form.get(field)).unwrap_or_default().trim())?;
         if let Some(Some(address)) = owner.0.get(&QuotaKind::Ip) {
-            // The broker would look up a host name.
+            // Accept only an IP address, because the broker would resolve a host name.
             let wrong = |_| PageFailure::invalid(format!("Invalid IP address '{address}'. Example: 192.0.2.1"));
             address.parse::<IpAddr>().map_err(wrong)?;
         }
@@ -142,7 +142,7 @@ async fn named_quota(visit: &Visit) -> Result<(QuotaOwner, QuotaRates), PageFail
     found.ok_or_else(|| PageFailure::not_found(format!("No quota found for {owner}")))
 }
 
-/// The owner that a form or a link names.
+/// Parses the quota's owner from form fields or query parameters.
 fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailure> {
     let mut owner = QuotaOwner::default();
     for (kind, label, _) in OWNERS {
@@ -227,7 +227,7 @@ fn link(visit: &Visit, owner: &QuotaOwner) -> Link {
     })
 }
 
-/// The owner at the start of a line.
+/// The owner's description, capitalized for the start of a line.
 fn title(owner: &QuotaOwner) -> String {
     let mut title = owner.to_string();
     title.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);

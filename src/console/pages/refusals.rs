@@ -1,4 +1,4 @@
-//! The page of refusals: what the brokers have refused, why, and what would allow it.
+//! The Rejected requests page: which requests the brokers rejected, why, and what would allow them.
 
 use maud::{Markup, html};
 
@@ -12,7 +12,7 @@ pub(super) fn routes() -> PageRoutes {
     routes![GET "/refusals" => list]
 }
 
-/// The columns of a list of refusals: why, then those that `between` adds, then how often and when.
+/// Adds the columns of a refusal list: the reason, then the columns that `between` adds, then the count and the time.
 pub(super) fn with_columns<'a>(
     listing: Listing<'a, RefusedRequest>,
     now_ms: i64,

@@ -1,4 +1,5 @@
-//! What the overview and the pages of topics show of the tier and of encryption. Nothing, where neither is used.
+//! The parts of the overview and topic pages that show tiered storage and encryption. They are empty if neither is
+//! used.
 
 use maud::{Markup, html};
 
@@ -7,7 +8,7 @@ use ottla_admin::tier::{TierMode, TierSizes, TopicTierStatus};
 use ottla_base::phrases::{byte_size, counted, time_span};
 use ottla_client::diagnostics::TierOverview;
 
-/// The figures of the whole bucket.
+/// Statistics for the whole bucket.
 pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
     let Some(bucket) = &tier.bucket else { return html! {} };
     let objects = format!("{}, {} reclaimable", counted(bucket.objects, "object"), byte_size(bucket.dead_bytes));
@@ -21,7 +22,7 @@ pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
     }
 }
 
-/// The figures of a topic that uses the tier.
+/// Statistics for a topic that uses tiered storage.
 pub(super) fn of_topic(topic: &TopicTierStatus) -> Markup {
     let hint = match topic.mode {
         TierMode::Off => return html! {},
@@ -36,7 +37,7 @@ pub(super) fn of_topic(topic: &TopicTierStatus) -> Markup {
     }
 }
 
-/// What stands behind a topic's name.
+/// The badges shown after a topic's name.
 pub(super) fn badges(topic: Option<&TopicTierStatus>) -> Markup {
     html! {
         @if topic.is_some_and(|it| !matches!(it.mode, TierMode::Off | TierMode::Copied)) {
@@ -46,7 +47,7 @@ pub(super) fn badges(topic: Option<&TopicTierStatus>) -> Markup {
     }
 }
 
-/// Milliseconds would change at every refresh.
+/// Formats a duration in whole seconds, because milliseconds would change at every refresh.
 pub(super) fn whole_seconds(ms: i64) -> String {
     time_span(ms / 1000 * 1000)
 }

@@ -1,4 +1,4 @@
-//! Open transactions with what they hold back, and the abort of one that hangs.
+//! The pages that list open transactions and what they block, and that abort a hanging transaction.
 
 use maud::{Markup, html};
 
@@ -11,7 +11,7 @@ use ottla_base::phrases::{counted, grouped, time_span};
 use ottla_client::diagnostics::{TransactionStanding, UnendedTransaction};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// Of the partitions and of the groups in a row.
+/// The maximum number of partitions, and of groups, listed in one row.
 const NAMED_MAX: usize = 3;
 
 pub(super) fn routes() -> PageRoutes {
@@ -22,7 +22,7 @@ pub(super) fn routes() -> PageRoutes {
     ]
 }
 
-/// A banner if an open transaction holds back the consumers of one of these topics; else nothing.
+/// A banner if an open transaction blocks the consumers of one of these topics, and otherwise nothing.
 pub(super) async fn holding(visit: &Visit, topics: &[&str]) -> Markup {
     let found = visit.client().open_transactions(Some(topics)).await.unwrap_or_default();
     let Some(first) = found.transactions.first().filter(|first| first.holds_back()) else { return html! {} };

@@ -1,40 +1,41 @@
-//! Why a group rebalances: what a decision notes of it, and what the notes prove (pure).
+//! The causes of a group rebalance: the events that a decision records, and what can be inferred from them (pure).
 //!
-//! What consumers do when they exceed `max.poll.interval.ms`, which they name as their rebalance timeout:
+//! Consumers send `max.poll.interval.ms` as their rebalance timeout. When they exceed it, they behave as follows:
 //!
 //! | member | classic protocol | KIP-848 |
 //! |---|---|---|
 //! | Java | LeaveGroup with a reason | a heartbeat with epoch -1 |
-//! | Java, static | the heartbeats end | a heartbeat with epoch -2 |
-//! | librdkafka | LeaveGroup without a reason | the heartbeats end, until the next poll (seen in 2.15) |
-//! | librdkafka, static | the heartbeats end | the same |
+//! | Java, static | heartbeats stop | a heartbeat with epoch -2 |
+//! | librdkafka | LeaveGroup without a reason | heartbeats stop until the next poll (seen in 2.15) |
+//! | librdkafka, static | heartbeats stop | the same |
 //!
-//! Without a reason this looks like a shutdown. The difference is that the process lives on: it keeps its connection,
-//! and joins again over it or under its old member id.
+//! Without a reason, this looks like a shutdown. The difference is that the process keeps running: it keeps its
+//! connection, and rejoins over that connection or with its old member id.
 //!
-//! Invariant: the poll interval is inferred only of a member that had committed no progress for about that long, and
-//! that was not shut down: it lived on, or it fell silent where a shutdown would have sent a word.
+//! Invariant: a poll timeout is inferred only for a member that committed no progress for about the poll interval and
+//! that was not shut down: either its process kept running, or it stopped sending heartbeats when a shutdown would have
+//! notified the coordinator.
 
 use std::sync::Arc;
 
 use super::requests::{InstanceId, MemberId};
 use ottla_base::ids::{PartitionIndex, TopicName, WallMillis};
 
-/// Longer names and reasons are cut.
+/// Longer names and reasons are truncated.
 const TEXT_BYTES_MAX: usize = 200;
 /// An automatic commit follows a poll by up to 5 seconds, and the last heartbeat precedes the timeout by up to 3.
 const QUIET_SLACK_MS: i64 = 10_000;
 /// A consumer that closes or unsubscribes commits just before it leaves.
 const QUIET_MS_MIN: i64 = 250;
-/// A member joins a moment after the poll that makes it join.
+/// A member joins shortly after the poll that triggers the join.
 const JOIN_SLACK_MS: i64 = 1_000;
 
-/// What the coordinator saw.
+/// The event that the coordinator observed as the cause of a rebalance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RebalanceCause {
     Joined,
     Left,
-    /// The member left, and said that it had not polled in time.
+    /// The member left, and reported that it had not polled in time.
     PollInterval,
     /// An administrator removed the member.
     Removed,
@@ -42,27 +43,27 @@ pub(super) enum RebalanceCause {
     SlowToRejoin,
     SlowToSync,
     SlowToRevoke,
-    /// A member that the group still has joins as if it were new.
+    /// A member that is still in the group joined as if it were new.
     Fenced,
-    /// A static member left, and its partitions wait for it.
+    /// A static member left, and its partitions stay reserved for it.
     StaticLeft,
-    /// Its session has ended since.
+    /// The session of a static member that had left expired.
     StaticStayedAway,
     /// A static member that had not left was replaced by one with its instance id.
     StaticReplaced,
     SubscriptionChanged,
     PartitionsChanged,
-    /// The share coordinator has set up partitions.
+    /// The share coordinator has initialized partitions.
     PartitionsReady,
     /// The second half of a cooperative rebalance.
     Revoked,
-    /// A member asked for a rebalance.
+    /// A member requested a rebalance.
     Rejoined,
     SettingsChanged,
     TooLarge,
 }
 
-/// A member as the history names it.
+/// Identifies a member in the rebalance history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberLabel {
     pub member_id: MemberId,
@@ -77,70 +78,71 @@ pub struct RebalanceTrigger {
     pub(super) cause: RebalanceCause,
     pub(super) at_ms: WallMillis,
     pub member: Option<MemberLabel>,
-    /// The client's own words (KIP-800).
+    /// The reason that the client gave (KIP-800).
     pub reason: Option<Arc<str>>,
     pub(super) session_timeout_ms: i32,
-    /// Not positive if the member names none.
+    /// Zero or negative if the member did not specify a rebalance timeout.
     pub(super) rebalance_timeout_ms: i32,
     /// The connection over which a member of the classic protocol joined.
     pub(super) connection: Option<u64>,
-    /// The member had committed no progress for about its rebalance timeout when it went.
+    /// The member had committed no progress for about its rebalance timeout when it departed.
     pub(super) was_quiet: bool,
-    /// The member is a consumer of KIP-848: it may fall silent if it does not poll, but not when it is closed.
+    /// The member is a KIP-848 consumer: it may silently stop sending heartbeats if it does not poll, but not when it
+    /// is closed.
     pub(super) may_fall_silent: bool,
-    /// Such a member fell silent just as its rebalance timeout ended.
+    /// A KIP-848 member stopped sending heartbeats just as its rebalance timeout elapsed.
     pub(super) fell_silent_on_time: bool,
-    /// Its process was seen alive afterwards.
+    /// The member's process was observed to be alive after the event.
     pub(super) lived_on: bool,
 }
 
-/// The partitions that a member read.
+/// The partitions that a member was consuming.
 pub(super) type ReadPartitions = Vec<(TopicName, PartitionIndex)>;
 
-/// Evidence that the process of a member that went is alive.
+/// Evidence that the process of a departed member is still alive.
 #[derive(Debug)]
 pub(super) enum SignOfLife {
     /// The connection over which the member left is still open.
     Connected(MemberId),
-    /// A member joins, which may have been in the group before.
+    /// A member is joining, and may have been in the group before.
     Joins { member: MemberLabel, connection: Option<u64>, reason: Option<Arc<str>> },
 }
 
-/// What one decision has to say about rebalances.
+/// The rebalance information that one decision records.
 #[derive(Default, Debug)]
 pub(super) struct RebalanceNotes {
     pub(super) triggers: Vec<(RebalanceTrigger, ReadPartitions)>,
     pub(super) sign_of_life: Option<SignOfLife>,
-    /// The decision begins a rebalance, unless one goes on.
+    /// The decision starts a rebalance, unless one is already in progress.
     pub(super) begins: bool,
     /// A member that the rebalance has waited for until now.
     pub(super) awaited: Option<MemberLabel>,
-    /// Partitions that a new assignment gives to members which did not have them.
+    /// The number of partitions that a new assignment moves to members that did not own them.
     pub(super) moved: Option<usize>,
     /// The new assignment has more or fewer partitions than the one before.
     pub(super) has_other_partitions: bool,
-    /// The assignment to compare the next one with was dropped.
+    /// The baseline assignment, with which the next one would be compared, was dropped.
     pub(super) has_lost_assignment: bool,
 }
 
 impl RebalanceCause {
-    /// The cause of a LeaveGroup. `is_own`: it comes from a client with the member's own client id.
+    /// Returns the cause for a LeaveGroup request. `is_own` is true if the request carries the member's own client id.
     pub(super) fn of_leave(reason: Option<&str>, is_own: bool) -> RebalanceCause {
         match reason.unwrap_or_default() {
-            // Java's consumer and Connect's worker.
+            // Sent by the Java consumer and by Connect workers.
             reason if reason.contains("poll timeout has expired") => RebalanceCause::PollInterval,
             reason if !is_own || reason == "member was removed by an admin" => RebalanceCause::Removed,
             _ => RebalanceCause::Left,
         }
     }
 
-    /// True if the member went in a way that a missed poll can explain.
+    /// True if the member departed in a way that a missed poll can explain.
     pub(super) fn is_departure(self) -> bool {
         use RebalanceCause::{Fenced, Left, SessionExpired, StaticLeft, StaticReplaced, StaticStayedAway};
         matches!(self, Fenced | Left | SessionExpired | StaticLeft | StaticReplaced | StaticStayedAway)
     }
 
-    /// True if the event is worth an entry even without a rebalance.
+    /// True if the event gets a history entry even without a rebalance.
     pub(super) fn stands_alone(self) -> bool {
         matches!(self, RebalanceCause::StaticLeft | RebalanceCause::StaticReplaced | RebalanceCause::Fenced)
     }
@@ -160,7 +162,7 @@ impl MemberLabel {
         }
     }
 
-    /// True if both have one member id, or one instance id.
+    /// True if both labels have the same member id or the same instance id.
     pub(super) fn is_same(&self, other: &MemberLabel) -> bool {
         self.member_id == other.member_id || (self.instance_id.is_some() && self.instance_id == other.instance_id)
     }
@@ -189,15 +191,17 @@ impl RebalanceTrigger {
         }
     }
 
-    /// True if the member probably exceeded `max.poll.interval.ms`, and did not say so.
+    /// True if the member probably exceeded `max.poll.interval.ms` without reporting it.
     pub fn is_inferred(&self) -> bool {
-        // Any other member would have left. Its silence is that of a frozen process, or of the network.
+        // Any other member would have left explicitly, so missing heartbeats indicate a frozen process or a network
+        // problem.
         let would_leave = !self.is_static() && !self.may_fall_silent;
         let is_explained = self.reason.is_some() || (self.cause == RebalanceCause::SessionExpired && would_leave);
         self.was_quiet && (self.lived_on || self.fell_silent_on_time) && !is_explained
     }
 
-    /// True if an application failed. A static member of the classic protocol lets its session end when it is closed.
+    /// True if the event indicates an application failure. Session expiry of a static member of the classic protocol
+    /// does not, because such a member lets its session expire when it is closed.
     pub fn is_fault(&self) -> bool {
         use RebalanceCause::{Fenced, PollInterval, SessionExpired, SlowToRejoin, SlowToRevoke, SlowToSync};
         matches!(self.cause, PollInterval | SlowToRejoin | SlowToSync | SlowToRevoke | Fenced)
@@ -209,7 +213,8 @@ impl RebalanceTrigger {
         self.member.as_ref().is_some_and(|member| member.instance_id.is_some())
     }
 
-    /// Judges a departure by the times at which the member joined, and at which its offsets last moved.
+    /// Determines whether a departed member had stopped making progress, given when it joined and when its committed
+    /// offsets last changed.
     pub(super) fn judge_quiet(&mut self, joined_ms: Option<WallMillis>, moved_ms: Option<WallMillis>) {
         let silent_ms = if self.cause == RebalanceCause::SessionExpired { self.session_timeout_ms } else { 0 };
         let gone_ms = self.at_ms - i64::from(silent_ms);
@@ -236,13 +241,13 @@ impl RebalanceNotes {
 }
 
 impl SignOfLife {
-    /// True if it is a sign of the member that went in `departure`.
+    /// True if this evidence concerns the member that departed in `departure`.
     pub(super) fn is_of(&self, departure: &RebalanceTrigger) -> bool {
         let Some(gone) = &departure.member else { return false };
         match self {
             SignOfLife::Connected(member_id) => gone.member_id == shortened(member_id),
             SignOfLife::Joins { member, connection, reason } => {
-                // Java's consumer says so after it has given up its membership.
+                // The Java consumer sends this reason after it has given up its membership.
                 let says_so = reason.as_deref() == Some("consumer pro-actively leaving the group");
                 let is_connected = connection.is_some() && *connection == departure.connection;
                 gone.member_id == member.member_id
@@ -253,7 +258,7 @@ impl SignOfLife {
     }
 }
 
-/// Cuts the middle out of a long text: a member id is unique by its end.
+/// Shortens a long text by removing its middle, because the unique part of a member id is at the end.
 fn shortened(text: &Arc<str>) -> Arc<str> {
     const END_BYTES: usize = 40;
     if text.len() <= TEXT_BYTES_MAX {

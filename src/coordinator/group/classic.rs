@@ -1,9 +1,9 @@
-//! One classic group: its members, its generation, and the checks of requests to it (pure).
+//! One classic group: its members, its generation, and the validation of requests to it (pure).
 //!
 //! Invariants: `instances` maps exactly the members that have an instance id. `pending` and `members` are disjoint.
-//! `Empty` ⇒ no members; `Stable` ⇒ the journal has the value of the group. Joins are parked only in
-//! `PreparingRebalance`, syncs only in `CompletingRebalance`. The transitions are in `update.rs`, `join.rs`, `sync.rs`
-//! and `leave.rs`.
+//! `Empty` ⇒ no members; `Stable` ⇒ the journal contains the group's value. JoinGroup requests are parked only in
+//! `PreparingRebalance`, and SyncGroup requests only in `CompletingRebalance`. The transitions are in `update.rs`,
+//! `join.rs`, `sync.rs` and `leave.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,35 +23,35 @@ use crate::shard::TimerChange;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{TopicName, WallMillis};
 
-/// Where a group is in its life.
+/// The lifecycle phase of a classic group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum ClassicPhase {
     /// The group has no members; it may have offsets.
     Empty,
-    /// Members are joining. The delay is there if the group was empty before.
+    /// Members are joining. The initial delay is present if the group was empty before.
     PreparingRebalance(Option<InitialDelay>),
-    /// The leader is assigning.
+    /// The leader is computing the assignment.
     CompletingRebalance,
     /// Every member can fetch its assignment.
     Stable,
 }
 
-/// A group that was empty waits a little for more members before it begins (KIP-134).
+/// The time for which a previously empty group waits for more members before its first rebalance (KIP-134).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct InitialDelay {
-    /// The present wait.
+    /// The length of the current wait.
     pub(super) delay_ms: i64,
     /// How much longer the group may wait after that.
     pub(super) remaining_ms: i64,
-    /// A member joined during the present wait.
+    /// A member joined during the current wait.
     pub(super) was_joined: bool,
 }
 
-/// A classic group, hard and soft parts together.
+/// A classic group, including both its hard (persisted) and soft (in-memory) state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ClassicGroup {
     pub(super) phase: ClassicPhase,
-    /// When the phase began; `None` if an old record did not say, or if nothing ever happened.
+    /// When the phase began; `None` if an old record did not store the time, or if the phase has never changed.
     pub(super) since_ms: Option<WallMillis>,
     pub(super) generation: i32,
     /// `None` for a group that only stores offsets.
@@ -61,7 +61,7 @@ pub(super) struct ClassicGroup {
     pub(super) leader: Option<MemberId>,
     pub(super) members: ClassicMembers,
     pub(super) instances: OrdMap<InstanceId, MemberId>,
-    /// Ids given out that have not joined yet.
+    /// Member ids that were issued to clients that have not joined with them yet.
     pub(super) pending: OrdSet<MemberId>,
     /// Members that have not sent SyncGroup in this generation.
     pub(super) unsynced: OrdSet<MemberId>,
@@ -84,7 +84,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as the journal has it. Members that were joining have to join again.
+    /// Restores the group from its journal record. Members that were joining have to join again.
     pub(super) fn from_value(value: &ClassicGroupValue) -> ClassicGroup {
         let mut group = ClassicGroup::new();
         let protocol = value.protocol.clone().unwrap_or_default();
@@ -103,7 +103,7 @@ impl ClassicGroup {
         group
     }
 
-    /// The group as the journal keeps it.
+    /// Returns the value that is stored in the journal for this group.
     pub(super) fn to_value(&self) -> ClassicGroupValue {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         ClassicGroupValue {
@@ -116,7 +116,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The phase by Kafka's name.
+    /// Returns the Kafka group state that corresponds to the phase.
     pub(super) fn state(&self) -> GroupState {
         match self.phase {
             ClassicPhase::Empty => GroupState::Empty,
@@ -131,7 +131,7 @@ impl ClassicGroup {
         self.phase == ClassicPhase::Empty && self.pending.is_empty()
     }
 
-    /// The member with this id, if its instance id (where one is given) is its own.
+    /// Returns the member with this id, after checking that the instance id (if given) belongs to it.
     pub(super) fn member(&self, member_id: &str, instance_id: Option<&str>) -> Result<&ClassicMember, ErrorCode> {
         if let Some(instance) = instance_id {
             let owner = self.instances.get(instance).ok_or(ErrorCode::UnknownMemberId)?;
@@ -151,8 +151,9 @@ impl ClassicGroup {
             && protocols.iter().any(|offered| self.members.all_offer(&offered.name))
     }
 
-    /// The protocol the next generation would use: of those all members offer, the one most of them prefer. A draw is
-    /// decided by the leader's order, where Kafka lets the order of a hash map decide.
+    /// Selects the protocol for the next generation: among the protocols that all members support, the one that most
+    /// members prefer. Ties are broken by the leader's order of preference, whereas Kafka breaks them by hash map
+    /// order.
     pub(super) fn vote(&self) -> Option<Arc<str>> {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         let leader = leader.or_else(|| self.members.iter().next().map(|(_, member)| member))?;
@@ -175,13 +176,13 @@ impl ClassicGroup {
         self.pending.is_empty() && self.members.joining_count() == self.members.len()
     }
 
-    /// The longest time a member wants to have for rejoining.
+    /// The largest rebalance timeout of any member.
     pub(super) fn rebalance_timeout_ms(&self) -> i64 {
         self.members.iter().map(|(_, member)| i64::from(member.rebalance_timeout_ms)).max().unwrap_or(0)
     }
 
-    /// True if `member_id` may join a group of at most `size_max` members. While members are joining, those that have
-    /// joined count, not those known: so a limit that was lowered removes the members that join last.
+    /// True if `member_id` may join a group of at most `size_max` members. During the join phase, only the members that
+    /// have joined are counted, not all known members, so lowering the limit removes the members that join last.
     pub(super) fn has_room_for(&self, member_id: &str, size_max: usize) -> bool {
         let known = self.members.get(member_id);
         match self.phase {
@@ -195,18 +196,19 @@ impl ClassicGroup {
         }
     }
 
-    /// True if `member_id` leads.
+    /// True if `member_id` is the group leader.
     pub(super) fn is_leader(&self, member_id: &str) -> bool {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// The members as the leader sees them.
+    /// The member list that is sent to the leader.
     pub(super) fn roster(&self) -> Vec<JoinedMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         self.members.iter().map(|(id, member)| member.as_joined(id, protocol)).collect()
     }
 
-    /// The group as DescribeGroups shows it: the protocol and what members say of it only in a stable group.
+    /// Describes the group for DescribeGroups. The protocol and the members' protocol metadata are included only if the
+    /// group is stable.
     pub(super) fn describe(&self) -> GroupDescription {
         let protocol = self.protocol.clone().filter(|_| self.phase == ClassicPhase::Stable);
         GroupDescription {
@@ -217,8 +219,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The topics whose offsets may not be deleted, because members consume them; `None` if it may be any. Members that
-    /// are not consumers forbid it altogether.
+    /// Returns the topics whose offsets may not be deleted because members consume them; `None` if that could be any
+    /// topic. Fails if the group has members that are not consumers, in which case no offsets may be deleted.
     pub(super) fn topics_in_use(&self) -> Result<Option<BTreeSet<TopicName>>, ErrorCode> {
         match self.phase {
             ClassicPhase::Empty => Ok(Some(BTreeSet::new())),
@@ -243,8 +245,8 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// The timers of the group after a load: a session for each member, and a rebalance if the group has become larger
-    /// than the limit.
+    /// The timers to set after the group is loaded: a session timer for each member, and a rebalance if the group
+    /// exceeds the size limit.
     pub(super) fn timers(&self, id: &GroupId, now: WallMillis, limits: &GroupLimits) -> Vec<TimerChange<GroupTimer>> {
         let session = |(member_id, member): (&MemberId, &ClassicMember)| {
             let timer = GroupTimer::Session(id.clone(), member_id.clone());
@@ -255,7 +257,8 @@ impl ClassicGroup {
         self.members.iter().map(session).chain(rebalance).collect()
     }
 
-    /// When the group's offsets expire; `None`: not as things are. `topics` are those the members consume.
+    /// Returns the expiry rule for the group's offsets, or `None` if they cannot expire in the current state. `topics`
+    /// are the topics that the members consume.
     pub(super) fn expiry<'a>(&self, topics: Option<&'a BTreeSet<TopicName>>) -> Option<Expiry<'a>> {
         match (&self.protocol_type, &self.phase, topics) {
             (None, _, _) => Some(Expiry::Simple),
@@ -266,8 +269,8 @@ impl ClassicGroup {
     }
 }
 
-/// The generation after `generation`. It wraps to 1: negative generations mean "none", and 0 is a group before its
-/// first.
+/// Returns the generation after `generation`. It wraps around to 1, because negative generations mean "none" and 0
+/// marks a group before its first generation.
 pub(super) fn next_generation(generation: i32) -> i32 {
     generation.checked_add(1).unwrap_or(1)
 }

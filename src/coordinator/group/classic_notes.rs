@@ -1,7 +1,7 @@
-//! What an update of a classic group notes about its rebalances (pure).
+//! The rebalance information that an update of a classic group records (pure).
 //!
-//! Invariant: subscriptions and assignments are the clients' bytes. What cannot be read is not known, and refuses
-//! nothing.
+//! Invariant: subscriptions and assignments are opaque bytes from clients. Bytes that cannot be decoded are treated as
+//! unknown, and never cause a request to be rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,8 @@ impl ClassicGroup {
         Some(MemberLabel::new(&Arc::from(member_id), member.instance_id.as_ref(), client))
     }
 
-    /// An event of a member, with the partitions that it reads if it departs.
+    /// Builds the trigger for an event of a member. For a departure, also returns the partitions that the member was
+    /// consuming.
     pub(super) fn trigger(
         &self,
         cause: RebalanceCause,
@@ -43,7 +44,7 @@ impl ClassicGroup {
         Some((trigger, read.into_iter().flatten().collect()))
     }
 
-    /// Why a member joins again while no rebalance asks it to.
+    /// Determines why a member rejoins when no rebalance requires it to.
     pub(super) fn cause_of_rejoin(&self, request: &JoinGroup) -> RebalanceCause {
         let protocol = self.protocol.as_deref().filter(|_| self.is_of_consumers());
         let read = |metadata: &Bytes| Some(ConsumerSubscription::decode_from_client(metadata).ok()?.1);
@@ -63,7 +64,7 @@ impl ClassicGroup {
         }
     }
 
-    /// True if the last assignment took partitions from a member, which has given them up since.
+    /// True if the last assignment revoked partitions from a member, and the member has since released them.
     fn has_revoked(&self, member_id: &str, before: &ConsumerSubscription, next: &ConsumerSubscription) -> bool {
         let assigned = self.members.get(member_id).and_then(|member| self.assigned(&member.assignment));
         let owned = named_set(&before.owned);
@@ -71,8 +72,8 @@ impl ClassicGroup {
         assigned.is_some_and(|assigned| owned.difference(&assigned).any(|taken| !owns.contains(taken)))
     }
 
-    /// Compares the members' assignments with the next ones: the partitions that go to a member which did not have
-    /// them, and whether the number of all partitions differs.
+    /// Compares the members' current assignments with the next ones. Returns the number of partitions that move to a
+    /// member that did not own them, and whether the total number of partitions changes.
     pub(super) fn moves(&self, next: &BTreeMap<MemberId, Bytes>) -> Option<(usize, bool)> {
         let mut moved = 0;
         let mut all_before = 0;
@@ -97,7 +98,7 @@ impl ClassicGroup {
 }
 
 impl JoinGroup {
-    /// The join as evidence that an earlier member's process is alive.
+    /// Returns this join as evidence that an earlier member's process is still alive.
     pub(super) fn sign_of_life(&self, member_id: &MemberId) -> SignOfLife {
         let member = MemberLabel::new(member_id, self.instance_id.as_ref(), (&self.client_id, &self.client_host));
         SignOfLife::Joins { member, connection: self.connection, reason: self.reason.clone() }

@@ -1,7 +1,7 @@
-//! How groups commit, fetch and delete offsets, and how these expire (pure).
+//! Committing, fetching, deleting and expiring the offsets of groups (pure).
 //!
 //! Invariants: the group decides whether a commit is allowed. A commit without a generation creates the group it names.
-//! Each offset is deleted by a tombstone of its own; a group without members is deleted with its last offset.
+//! Each offset is deleted by its own tombstone; a group without members is deleted together with its last offset.
 
 use std::collections::BTreeSet;
 
@@ -20,21 +20,22 @@ use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{DELAY_GROUP_PREFIX, KafkaUuid, PartitionIndex, TopicId, TopicName, WallMillis};
 
-/// Bytes of tombstones in one decision: well below the largest batch of `__consumer_offsets` (1 MiB).
+/// The maximum size of the tombstones in one decision: well below the maximum batch size of `__consumer_offsets` (1
+/// MiB).
 const TOMBSTONE_BYTES_MAX: usize = 512 * 1024;
 
-/// What a tombstone takes in a batch besides the names in its key.
+/// The size of a tombstone in a batch, excluding the names in its key.
 const TOMBSTONE_BYTES: usize = 64;
 
 impl ClassicGroup {
-    /// Refuses a commit that does not come from a member of this generation. Returns the session timeout of the member
-    /// whose session the commit prolongs, if there is one.
+    /// Rejects a commit that does not come from a member of this generation. Returns the session timeout of the member
+    /// whose session the commit extends, if there is one.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<Option<i32>, ErrorCode> {
         if request.generation < 0 && self.phase == ClassicPhase::Empty {
             return Ok(None);
         }
         if request.generation < 0 && request.member_id.is_empty() && request.instance_id.is_none() {
-            // Transactional producers know no member id before TxnOffsetCommit v3.
+            // Transactional producers do not send a member id before TxnOffsetCommit v3.
             return if request.transaction.is_some() { Ok(None) } else { Err(ErrorCode::UnknownMemberId) };
         }
         let member = self.member(&request.member_id, request.instance_id.as_deref())?;
@@ -42,7 +43,7 @@ impl ClassicGroup {
             return Err(ErrorCode::IllegalGeneration);
         }
         if request.transaction.is_some() {
-            // It comes from a producer, and says nothing of the member's consumer.
+            // The commit comes from a producer, so it does not show that the member's consumer is alive.
             return Ok(None);
         }
         if self.phase == ClassicPhase::CompletingRebalance {
@@ -91,7 +92,7 @@ impl GroupShard {
     }
 
     fn check_commit(&self, request: &CommitOffsets) -> Result<Option<i32>, ErrorCode> {
-        // A record could not hold the name. Kafka does not even parse such a request.
+        // The name would not fit in a record. Kafka does not even parse such a request.
         if request.group.len() > STRING_BYTES_MAX {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -115,11 +116,12 @@ impl GroupShard {
         let Some(topics) = request.topics else {
             return Ok(self.all_offsets(&request.group, request.require_stable));
         };
-        // Four bytes of a request could otherwise stand for kilobytes of metadata any number of times.
+        // Otherwise each four-byte partition index in a request could repeat kilobytes of metadata in the response, any
+        // number of times.
         let mut with_metadata = BTreeSet::new();
         let fetch = |(topic, indexes): (TopicName, Vec<PartitionIndex>)| {
             let mut partitions = Vec::with_capacity(indexes.len());
-            // A cursor that has outlived its topic would make a new topic's records count as delivered.
+            // A cursor left over from a deleted topic would make the records of a new topic count as delivered.
             let delayed = request.group.starts_with(DELAY_GROUP_PREFIX).then(|| context.image.topics.by_name(&topic));
             for index in indexes {
                 let stored = delayed
@@ -185,7 +187,7 @@ impl GroupShard {
         Decision { records, answers: responses, ..Decision::nothing() }
     }
 
-    /// Deletes the offsets of topics that the cluster deleted.
+    /// Deletes the offsets of topics that were deleted from the cluster.
     pub(super) fn delete_topics(&self, topics: &[(TopicName, TopicId)], id: RequestId) -> Decision<GroupShard> {
         let mut tombstones = Tombstones::default();
         for (topic, topic_id) in topics {
@@ -226,7 +228,7 @@ impl GroupShard {
     }
 }
 
-/// Tombstones for one batch; those that do not fit any more are left for the next.
+/// Collects tombstones for one batch. Those that do not fit are left for the next batch.
 #[derive(Default)]
 struct Tombstones {
     records: Vec<GroupRecord>,
@@ -247,9 +249,9 @@ impl Tombstones {
     }
 }
 
-/// True if a text has more than `units_max` UTF-16 units, in which Kafka counts.
+/// True if `text` is longer than `units_max` UTF-16 code units, the unit in which Kafka measures it.
 fn is_longer(text: &str, units_max: usize) -> bool {
-    // Almost always short, and never more units than bytes.
+    // Fast path: the text is almost always short, and never has more code units than bytes.
     text.len() > units_max && text.encode_utf16().count() > units_max
 }
 
@@ -261,7 +263,8 @@ fn committed(
 ) -> GroupRecord {
     let key = OffsetKey { group: request.group.clone(), topic: topic.name.clone(), partition: partition.index };
     let expire_ms = request.retention_ms.map(|retention_ms| after(now, retention_ms));
-    // A value with an expiry of its own has no room for the rest; live state must not know more than the journal.
+    // The record version with an explicit expiry time has no fields for the leader epoch and topic id, and live state
+    // must not hold more than the journal does.
     let (leader_epoch, topic_id) =
         if expire_ms.is_some() { (-1, KafkaUuid::ZERO) } else { (partition.leader_epoch, topic.id) };
     let metadata = partition.metadata.clone();

@@ -1,4 +1,4 @@
-//! How the update of one group becomes a decision of its shard (pure).
+//! Converts the update of one group into a decision of its shard (pure).
 
 use super::GroupShard;
 use super::causes::RebalanceNotes;
@@ -15,7 +15,7 @@ use ottla_base::ids::WallMillis;
 /// The next state of one group.
 pub struct SoftGroup {
     pub(super) id: GroupId,
-    /// Its state before.
+    /// The group's state before the decision.
     pub(super) was: GroupState,
     pub(super) group: Group,
     /// The time of the decision.
@@ -60,14 +60,14 @@ where
         Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
     }
 
-    /// Answers one request, and takes the changes into effect.
+    /// Responds to one request, and returns the decision that applies the changes.
     pub(super) fn answer(mut self, id: RequestId, response: Result<GroupResponse, ErrorCode>) -> Decision<GroupShard> {
         self.answers.push((id, response));
         self.into_decision()
     }
 }
 
-/// Decides a change of a group. If it is refused, nothing of it is left.
+/// Decides a change to a group. A rejected change has no effect.
 pub(super) fn change<'a, K: GroupKind, T>(
     update: Result<ModernUpdate<'a, K>, ApiError>,
     id: RequestId,
@@ -84,7 +84,7 @@ where
     }
 }
 
-/// The error of a group that is not there, or is of another type.
+/// The error for a group that does not exist or has another type.
 pub(super) fn not_found(message: String) -> ApiError {
     ApiError::new(ErrorCode::GroupIdNotFound, message)
 }

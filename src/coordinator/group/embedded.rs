@@ -1,7 +1,7 @@
 //! The messages that consumers of the classic protocol send to each other through the coordinator
 //! (`ConsumerProtocolSubscription`, `ConsumerProtocolAssignment`).
 //!
-//! Invariant: what a client sent is not trusted; of versions to come only the known fields are read.
+//! Invariant: client input is not trusted. For future versions, only the known fields are read.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::message::{RecordValue, structure};
 use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
 use ottla_image::ClusterImage;
 
-/// The protocol type of Kafka's consumers; the coordinator understands the metadata of these only.
+/// The protocol type of Kafka consumers, the only type whose metadata the coordinator understands.
 pub const CONSUMER_PROTOCOL: &str = "consumer";
 
 structure! {
-    /// Partitions of one topic, by its name.
+    /// Partitions of one topic, which is identified by name.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct NamedPartitions {
         pub topic: TopicName;
@@ -25,7 +25,7 @@ structure! {
 }
 
 structure! {
-    /// What a consumer wants.
+    /// The subscription that a consumer sends when it joins.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ConsumerSubscription {
         pub topics: Vec<TopicName>;
@@ -37,7 +37,7 @@ structure! {
 }
 
 structure! {
-    /// What a consumer gets.
+    /// The assignment that a consumer receives.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ConsumerAssignment {
         pub partitions: Vec<NamedPartitions>;
@@ -60,7 +60,7 @@ macro_rules! never_flexible {
 
 never_flexible! { ConsumerSubscription ConsumerAssignment }
 
-/// Partitions by the ids of their topics; those of topics that do not exist are left out.
+/// Converts topic names to topic ids. Partitions of topics that do not exist are omitted.
 pub fn with_ids(image: &ClusterImage, partitions: &[NamedPartitions]) -> PartitionSet {
     let mut found = PartitionSet::new();
     for NamedPartitions { topic, partitions } in partitions {
@@ -72,7 +72,7 @@ pub fn with_ids(image: &ClusterImage, partitions: &[NamedPartitions]) -> Partiti
     found
 }
 
-/// An assignment for a client that subscribed in this version.
+/// Encodes an assignment for a client whose subscription used this version.
 pub fn assignment(image: &ClusterImage, partitions: &AssignedPartitions, version: i16) -> Bytes {
     let named = |(topic, partitions)| {
         image.topics.by_id(topic).map(|topic| NamedPartitions { topic: topic.name.clone(), partitions })

@@ -1,7 +1,7 @@
-//! The cause of a rebalance in words: a name for programs, a sentence, and advice (pure).
+//! Describes the cause of a rebalance: a machine-readable name, a sentence, and advice (pure).
 //!
-//! Invariants: what is inferred says "probably". No sentence names a topic, because the reader may have no right to
-//! know of it.
+//! Invariants: an inferred cause is qualified with "probably". No sentence names a topic, because the reader may not
+//! have permission to see it.
 
 use super::causes::{RebalanceCause, RebalanceTrigger};
 use ottla_base::phrases::{printable, time_span};
@@ -13,7 +13,7 @@ const POLL_OR_UNSUBSCRIBE: &str = "The broker cannot distinguish a poll timeout 
                                    fewer records per poll() call or raise max.poll.interval.ms.";
 
 impl RebalanceTrigger {
-    /// The cause as a word for programs and for the log.
+    /// The machine-readable name of the cause, also used in the log.
     pub fn name(&self) -> &'static str {
         match self.cause {
             _ if self.is_inferred() => "max_poll_interval",
@@ -39,7 +39,7 @@ impl RebalanceTrigger {
         }
     }
 
-    /// The cause for the developer of an application.
+    /// Explains the cause to an application developer.
     pub fn sentence(&self) -> String {
         let who = self.subject();
         let session = time_span(self.session_timeout_ms.into());
@@ -92,7 +92,7 @@ impl RebalanceTrigger {
         }
     }
 
-    /// What to do about it, if anything.
+    /// The recommended action, if there is one.
     pub fn advice(&self) -> Option<&'static str> {
         Some(match self.cause {
             RebalanceCause::SessionExpired | RebalanceCause::Fenced if self.is_inferred() => POLL_MORE_OFTEN,
@@ -126,7 +126,7 @@ impl RebalanceTrigger {
         })
     }
 
-    /// The member left without a reason, and it was no shutdown.
+    /// True if the member left without giving a reason and did not shut down.
     fn is_unexplained(&self) -> bool {
         self.lived_on && self.reason.is_none()
     }
@@ -150,7 +150,7 @@ impl RebalanceTrigger {
         }
     }
 
-    /// The member by the name that its application chose, and its host.
+    /// Identifies the member by the name that its application chose, and by its host.
     fn subject(&self) -> String {
         let Some(member) = &self.member else { return "A member".into() };
         let (kind, name) = match &member.instance_id {

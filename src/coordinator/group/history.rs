@@ -1,8 +1,8 @@
-//! The last rebalances of the groups of one shard (pure).
+//! The history of recent rebalances for the groups of one shard (pure).
 //!
-//! Invariants: this is soft state, which no decision depends on; it begins anew with every load. Only the last entry
-//! of a group can be open, and whatever happens until the group has settled belongs to it. The oldest entry of the
-//! shard goes first when a limit is reached. Entries outlive their group.
+//! Invariants: this is soft state, which no decision depends on; it starts empty after every load. Only the last entry
+//! of a group can be open, and every event belongs to that entry until the group has settled. When a limit is reached,
+//! the oldest entry of the shard is evicted first. Entries outlive their group.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,20 +13,20 @@ use ottla_base::ids::WallMillis;
 const REBALANCES_OF_GROUP_MAX: usize = 20;
 const REBALANCES_MAX: usize = 2_000;
 const BYTES_MAX: usize = 1 << 20;
-/// Of one rebalance.
+/// The maximum number of triggers that are kept for one rebalance.
 const TRIGGERS_MAX: usize = 8;
 
-/// One rebalance, or an event of a member that needed none.
+/// One rebalance, or a member event that did not require a rebalance.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupRebalance {
     number: u64,
     pub began_ms: WallMillis,
     pub ended_ms: Option<WallMillis>,
     pub is_rebalance: bool,
-    /// In their order; at least one.
+    /// In chronological order; never empty.
     pub triggers: Vec<RebalanceTrigger>,
     pub triggers_left_out: usize,
-    /// The member that was waited for longest, and for how long.
+    /// The member that the rebalance waited for longest, and the length of that wait.
     pub slowest: Option<(MemberLabel, i64)>,
     pub moved: Option<usize>,
     can_count_moves: bool,
@@ -36,7 +36,7 @@ pub struct GroupRebalance {
 /// The rebalances of all groups of a shard.
 #[derive(Default)]
 pub(super) struct RebalanceHistory {
-    /// No entry since this time was dropped for the limits of the shard.
+    /// No entry since this time has been evicted because of the shard's limits.
     pub(super) since_ms: WallMillis,
     /// Oldest first.
     groups: BTreeMap<GroupId, VecDeque<GroupRebalance>>,
@@ -45,7 +45,7 @@ pub(super) struct RebalanceHistory {
     bytes: usize,
 }
 
-/// A group after a decision, as far as the history needs it.
+/// The state of a group after a decision, limited to what the history needs.
 pub(super) struct GroupAfter<'a> {
     pub(super) id: &'a GroupId,
     pub(super) now: WallMillis,
@@ -68,7 +68,7 @@ impl RebalanceHistory {
         full.and_then(VecDeque::front).map_or(self.since_ms, |oldest| oldest.began_ms)
     }
 
-    /// Takes the notes of a decision. Returns the cause of the rebalance that the decision is part of.
+    /// Records the rebalance notes of a decision. Returns the cause of the rebalance that the decision is part of.
     pub(super) fn note(&mut self, group: &GroupAfter<'_>, mut notes: RebalanceNotes) -> Option<RebalanceTrigger> {
         let triggers: Vec<RebalanceTrigger> =
             notes.triggers.drain(..).map(|(trigger, read)| self.judged(group, trigger, &read)).collect();
@@ -95,10 +95,10 @@ impl RebalanceHistory {
         cause
     }
 
-    /// Adds to a departure what is known of the time before it.
+    /// Annotates a departure with what is known about the member's earlier activity.
     fn judged(&self, group: &GroupAfter<'_>, mut trigger: RebalanceTrigger, read: &ReadPartitions) -> RebalanceTrigger {
         let Some(member) = trigger.member.as_ref().filter(|_| trigger.cause.is_departure()) else { return trigger };
-        // A static member's present stay began no earlier than its last one ended.
+        // A static member's current membership began no earlier than its previous one ended.
         let came = |earlier: &&RebalanceTrigger| {
             let is_same = earlier.member.as_ref().is_some_and(|other| other.is_same(member));
             is_same && (earlier.cause == RebalanceCause::Joined || earlier.cause.is_departure())
@@ -134,7 +134,7 @@ impl RebalanceHistory {
         self.groups.entry(group.id.clone()).or_default().push_back(entry);
     }
 
-    /// Drops the oldest entry of a group, and returns when that began.
+    /// Drops the oldest entry of a group, and returns its start time.
     fn drop_oldest(&mut self, id: &GroupId) -> Option<WallMillis> {
         let entries = self.groups.get_mut(id)?;
         let oldest = entries.pop_front()?;
@@ -146,7 +146,7 @@ impl RebalanceHistory {
         Some(oldest.began_ms)
     }
 
-    /// Notes that the process of a member was alive after its last departure.
+    /// Records that a member's process was alive after its last departure.
     fn note_life(&mut self, group: &GroupAfter<'_>, sign: &SignOfLife) {
         // The member may have come back and left again while its connection was watched.
         let until_ms = match sign {
@@ -169,7 +169,8 @@ impl GroupRebalance {
         self.triggers.iter().find(|trigger| trigger.is_fault()).unwrap_or(&self.triggers[0])
     }
 
-    /// Adds an event. If there is no room, a fault or a departure takes the place of a later event that is neither.
+    /// Adds an event. If the list is full, a fault or a departure replaces an event that is neither, but never the
+    /// first event.
     fn add(&mut self, trigger: RebalanceTrigger) {
         if self.triggers.len() == TRIGGERS_MAX {
             self.triggers_left_out += 1;
@@ -189,7 +190,7 @@ impl GroupRebalance {
         self.can_count_moves &= !notes.has_lost_assignment;
         if let Some(moved) = notes.moved.filter(|_| self.can_count_moves) {
             *self.moved.get_or_insert(0) += moved;
-            // A leader that sees new partitions joins again, and only Java's says why.
+            // A leader that sees new partitions rejoins, and only the Java client gives the reason.
             if let [only] = &mut self.triggers[..]
                 && notes.has_other_partitions
                 && (only.cause, &only.reason) == (RebalanceCause::Rejoined, &None)

@@ -1,8 +1,8 @@
-//! JoinGroup: which members may join, and which answers wait until the join phase ends (pure).
+//! JoinGroup: which members may join, and which responses are delayed until the join phase ends (pure).
 //!
-//! Invariants: every join is answered in the decision that took it or parked at its member; a second join of a member
-//! answers the first with `RebalanceInProgress`. An instance id belongs to one member at a time; the previous one is
-//! fenced.
+//! Invariants: every join either gets its response in the decision that handles it, or is parked on its member. A
+//! second join from a member completes the first with `RebalanceInProgress`. An instance id belongs to one member at a
+//! time; the previous member is fenced.
 
 use super::causes::RebalanceCause;
 use super::classic::ClassicPhase;
@@ -20,8 +20,7 @@ use ottla_base::error::ErrorCode;
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 
 impl JoinGroup {
-    /// True if no string is longer than a group record can hold. Requests of the flexible versions can carry longer
-    /// ones.
+    /// True if every string fits in a group record. Requests in the flexible versions can carry longer strings.
     pub(super) fn fits_a_record(&self) -> bool {
         let names = self.protocols.iter().map(|protocol| &*protocol.name);
         let instance = self.instance_id.as_deref();
@@ -34,7 +33,7 @@ impl JoinGroup {
 }
 
 impl ClassicUpdate {
-    /// Decides a join.
+    /// Handles a JoinGroup request.
     pub(super) fn join(&mut self, request: JoinGroup, id: RequestId) {
         if !self.group.has_room_for(&request.member_id, self.limits.max_size) {
             self.remove_member(&request.member_id);
@@ -56,7 +55,7 @@ impl ClassicUpdate {
         }
     }
 
-    /// A member without an id joins.
+    /// Handles a join without a member id.
     fn join_new(&mut self, request: JoinGroup, id: RequestId) {
         let member_id = request.new_member_id.clone();
         let Some(instance) = &request.instance_id else {
@@ -75,15 +74,15 @@ impl ClassicUpdate {
         }
     }
 
-    /// A member of the group joins again.
+    /// Handles a join from an existing member of the group.
     fn join_known(&mut self, request: JoinGroup, id: RequestId) {
         let Some(member) = self.group.members.get(&request.member_id) else { return };
         let is_unchanged = member.protocols == request.protocols;
         let is_current = match self.group.phase {
             ClassicPhase::Empty | ClassicPhase::PreparingRebalance(_) => false,
-            // The answer to its join may have been lost.
+            // The response to its previous join may have been lost.
             ClassicPhase::CompletingRebalance => is_unchanged,
-            // A leader that joins again wants to assign anew, for reasons its metadata may not show.
+            // A leader that rejoins wants to compute a new assignment, for reasons that its metadata may not show.
             ClassicPhase::Stable => is_unchanged && !self.group.is_leader(&request.member_id),
         };
         if is_current {
@@ -130,7 +129,7 @@ impl ClassicUpdate {
         }
     }
 
-    /// A static member has restarted: it takes its own place under a new id (KIP-345).
+    /// Handles the restart of a static member, which takes over its previous membership under a new id (KIP-345).
     fn replace_static(&mut self, old_id: MemberId, request: JoinGroup, id: RequestId) {
         let new_id = request.new_member_id.clone();
         let old_leader = self.group.leader.clone();
@@ -148,20 +147,21 @@ impl ClassicUpdate {
                 if takes_skip_assignment {
                     joined.skip_assignment = self.group.is_leader(&new_id);
                 } else {
-                    // The client must not believe that it leads: it would compute an assignment that is not used.
+                    // The client must not consider itself the leader, or it would compute an assignment that is not
+                    // used.
                     joined.leader = old_leader.unwrap_or_default();
                     joined.members = Vec::new();
                 }
                 self.answers.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             }
-            // The leader may be assigning to the old id already.
+            // The leader may already be computing an assignment for the old id.
             ClassicPhase::Stable | ClassicPhase::CompletingRebalance => self.prepare_rebalance(),
-            // An empty group has no instances, so it cannot be here.
+            // An empty group has no static members, so `Empty` cannot occur here.
             ClassicPhase::PreparingRebalance(_) | ClassicPhase::Empty => self.complete_join_if_all_joined(),
         }
     }
 
-    /// Gives a static member's place to `new_id`, and fences whatever waits under `old_id`.
+    /// Transfers a static membership to `new_id`, and fences any requests that are parked under `old_id`.
     fn rename_static(&mut self, old_id: &MemberId, new_id: &MemberId) {
         let group = &mut self.group;
         let Some((_, mut member)) = group.members.remove(old_id) else { return };

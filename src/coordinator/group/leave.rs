@@ -1,7 +1,7 @@
 //! How members leave a classic group: by LeaveGroup, or by a timeout (pure).
 //!
-//! Invariants: leaving is answered per member and the group then rebalances once, however many left. A member that
-//! waits for a rebalance or an assignment does not time out.
+//! Invariants: the response has a result for each member, and the group then rebalances once, however many members
+//! left. A member that is waiting for a rebalance or an assignment does not time out.
 
 use super::causes::RebalanceCause;
 use super::requests::{LeaveGroup, Leaving, Left};
@@ -11,7 +11,7 @@ use crate::shard::RequestId;
 use ottla_base::error::ErrorCode;
 
 impl ClassicUpdate {
-    /// Decides a leave.
+    /// Handles a LeaveGroup request.
     pub(super) fn leave(&mut self, request: LeaveGroup, id: RequestId) {
         let members_before = self.group.members.len();
         let mut left = Vec::with_capacity(request.members.len());
@@ -26,7 +26,7 @@ impl ClassicUpdate {
         if self.group.members.len() < members_before {
             self.rebalance();
         } else {
-            // An id that was given out and is not waited for any more may have been the last one missing.
+            // A pending member that has now left may have been the last one that the group was waiting for.
             self.complete_join_if_all_joined();
         }
     }
@@ -49,7 +49,7 @@ impl ClassicUpdate {
         Ok(())
     }
 
-    /// A member's session ended.
+    /// Handles the expiry of a member's session.
     pub(super) fn expire_session(&mut self, member_id: &str) {
         if self.group.members.get(member_id).is_some_and(|member| !member.is_waiting()) {
             self.note(RebalanceCause::SessionExpired, member_id, None);
@@ -58,7 +58,7 @@ impl ClassicUpdate {
         }
     }
 
-    /// No member joined in time with an id that was given out.
+    /// Expires a pending member id with which no client joined in time.
     pub(super) fn expire_pending(&mut self, member_id: &str) {
         if self.remove_pending(member_id) {
             self.complete_join_if_all_joined();

@@ -1,4 +1,4 @@
-//! What the broker's settings say of groups, read anew for each decision (pure).
+//! The broker's group settings, which are read again for each decision (pure).
 
 use std::ops::RangeInclusive;
 
@@ -41,8 +41,8 @@ pub(super) fn group_settings(context: &DecisionContext<'_>, group: &str) -> Grou
     context.config.group(&context.image.settings.of(ResourceKind::Group, group))
 }
 
-/// The time `timeout_ms` after `moment`. Timeouts come from clients: a negative one counts as none, a huge one as for
-/// ever.
+/// Returns the time `timeout_ms` after `moment`. Timeouts come from clients, so a negative one is treated as zero and a
+/// huge one as infinite.
 pub(super) fn after(moment: WallMillis, timeout_ms: impl Into<i64>) -> WallMillis {
     moment.saturating_add(timeout_ms.into().max(0))
 }

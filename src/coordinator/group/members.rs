@@ -1,7 +1,8 @@
-//! One member of a classic group, and what its subscription says (pure).
+//! One member of a classic group, and the parsing of its subscription (pure).
 //!
-//! Invariants: at most one join and one sync of a member are parked. A parked join or sync counts as a sign of life,
-//! except the very first join of a member: its id has never reached the client, so nothing else could remove it.
+//! Invariants: a member has at most one parked join and one parked sync. A parked join or sync keeps the member's
+//! session alive, except for its very first join: the client has never received the member id, so nothing but a timeout
+//! could remove the member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,14 +21,14 @@ pub(super) struct ClassicMember {
     pub(super) client_host: Arc<str>,
     pub(super) session_timeout_ms: i32,
     pub(super) rebalance_timeout_ms: i32,
-    /// In order of preference. After a load only the one that was chosen is known.
+    /// In order of preference. After a load, only the selected protocol is known.
     pub(super) protocols: Arc<[Protocol]>,
     pub(super) assignment: Bytes,
     /// The parked JoinGroup.
     pub(super) joining: Option<RequestId>,
     /// The parked SyncGroup.
     pub(super) syncing: Option<RequestId>,
-    /// The member's first join has not been answered yet.
+    /// The member has not received a response to its first join yet.
     pub(super) is_new: bool,
     /// The connection of its last join; not known after a load.
     pub(super) connection: Option<u64>,
@@ -51,7 +52,7 @@ impl ClassicMember {
         }
     }
 
-    /// Joins again with `request`, parked as `id`; returns the join that was parked before.
+    /// Updates the member from a new join `request`, parked as `id`. Returns the join that was parked before.
     pub(super) fn rejoin(&mut self, request: JoinGroup, id: RequestId) -> Option<RequestId> {
         self.client_id = request.client_id;
         self.client_host = request.client_host;
@@ -62,18 +63,18 @@ impl ClassicMember {
         self.joining.replace(id)
     }
 
-    /// True if the session timeout does not count now.
+    /// True if the session timeout does not currently apply.
     pub(super) fn is_waiting(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// What the member says for a protocol; empty if it does not offer it.
+    /// The member's metadata for a protocol; empty if it does not support the protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Bytes {
         let offered = self.protocols.iter().find(|offered| &*offered.name == protocol);
         offered.map(|offered| offered.metadata.clone()).unwrap_or_default()
     }
 
-    /// As the leader of a group with this protocol sees the member.
+    /// The member's entry in the leader's JoinGroup response, for a group with this protocol.
     pub(super) fn as_joined(&self, member_id: &MemberId, protocol: &str) -> JoinedMember {
         JoinedMember {
             member_id: member_id.clone(),
@@ -82,7 +83,7 @@ impl ClassicMember {
         }
     }
 
-    /// As DescribeGroups shows the member; the metadata only where a protocol is given.
+    /// Describes the member for DescribeGroups. The metadata is included only if a protocol is given.
     pub(super) fn describe(&self, member_id: &MemberId, protocol: Option<&str>) -> DescribedMember {
         DescribedMember {
             member_id: member_id.clone(),
@@ -94,7 +95,7 @@ impl ClassicMember {
         }
     }
 
-    /// As the journal keeps the member.
+    /// Returns the value that is stored in the journal for this member.
     pub(super) fn to_value(&self, member_id: &MemberId, protocol: &str) -> ClassicMemberValue {
         ClassicMemberValue {
             member_id: member_id.clone(),
@@ -108,7 +109,7 @@ impl ClassicMember {
         }
     }
 
-    /// As the journal kept the member, in a group that chose `protocol`.
+    /// Restores the member from the journal, for a group that selected `protocol`.
     pub(super) fn from_value(value: &ClassicMemberValue, protocol: &Arc<str>) -> ClassicMember {
         ClassicMember {
             instance_id: value.instance_id.clone(),

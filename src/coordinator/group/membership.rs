@@ -1,7 +1,7 @@
-//! The members of one classic group, and how many of them have joined and offer what (pure).
+//! The members of one classic group, with counts of how many have joined and how many support each protocol (pure).
 //!
-//! Invariants: the counts are those of the members. A copy is cheap: an update of a group changes a copy of its own,
-//! and a large group gets thousands of requests for each rebalance.
+//! Invariants: the counts always match the members. Cloning is cheap, because each update of a group modifies its own
+//! copy and a large group receives thousands of requests per rebalance.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use super::subscriptions::count;
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct ClassicMembers {
     members: OrdMap<MemberId, Arc<ClassicMember>>,
-    /// How many have a join parked.
+    /// The number of members with a parked join.
     joining: usize,
-    /// How many offer each protocol.
+    /// The number of members that support each protocol.
     offers: OrdMap<Arc<str>, usize>,
-    /// The size of all that they offer.
+    /// The total size of the members' protocol names and metadata.
     offered_bytes: usize,
 }
 
@@ -47,12 +47,12 @@ impl ClassicMembers {
         self.members.iter().map(|(member_id, member)| (member_id, &**member))
     }
 
-    /// How many have a join parked.
+    /// The number of members with a parked join.
     pub(super) fn joining_count(&self) -> usize {
         self.joining
     }
 
-    /// The size of the metadata that they have joined with.
+    /// The total size of the metadata that the members joined with.
     pub(super) fn offered_bytes(&self) -> usize {
         self.offered_bytes
     }

@@ -2,22 +2,22 @@
 //! offsets.
 //!
 //! ```text
-//!  table       every request and its answer      requests   those about classic groups and offsets
-//!  types       a group of any type               decisions  an update as a decision of the shard
-//!  classic     one classic group                 update     one update of it; the rebalance
-//!  members     one member of it                  join · sync · leave · commits   what each request leads to
-//!  membership  all its members                   embedded   what consumers tell each other in it
+//!  table       every request and its response    requests   those about classic groups and offsets
+//!  types       a group of any type               decisions  turns an update into a decision of the shard
+//!  classic     one classic group                 update     one update of a classic group; the rebalance
+//!  members     one classic group member          join · sync · leave · commits   the request handlers
+//!  membership  all members of a classic group    embedded   the embedded consumer protocol
 //!  consumer    consumer groups (KIP-848)         share      share groups (KIP-932)
-//!  streams     streams groups (KIP-1071)         modern     the membership that these three share
-//!  record      the records of the journal        offsets    the offsets that the records add up to
-//!  causes      why a group rebalances            history    the last rebalances; `explanations` has their words
-//!  pace        how fast an offset rises          standing   both of these, as operators ask for them
+//!  streams     streams groups (KIP-1071)         modern     the membership logic that these three share
+//!  record      the records of the journal        offsets    the offsets that result from the records
+//!  causes      why a group rebalances            history    recent rebalances; `explanations` describes them
+//!  pace        how fast an offset advances       standing   offset rates and rebalances, for operators
 //! ```
 //!
-//! Invariants: hard state is what `replay` builds: for each group its last record in the journal, and its offsets. Soft
-//! state (members that are joining, requests that wait, ids given out) is lost with leadership: `replay` sets a group
-//! to what the record says, then `adopt` puts the soft state back. So a decision that writes a group's record also
-//! brings the group's next state. A group without members, record and offsets is forgotten.
+//! Invariants: hard state is what `replay` builds: each group's last record in the journal, and its offsets. Soft state
+//! (joining members, parked requests, issued member ids) is lost with leadership. `replay` resets a group to the
+//! contents of its record, and `adopt` then restores the soft state, so a decision that writes a group's record must
+//! also carry the group's next state. A group with no members, no record and no offsets is dropped from memory.
 //!
 //! Everything here is pure: no clock, no randomness, no I/O. The tests are scripts in `scripts/`.
 
@@ -97,13 +97,13 @@ pub struct GroupShard {
     groups: BTreeMap<GroupId, GroupEntry>,
     offsets: Offsets,
     history: RebalanceHistory,
-    /// The memory that `groups` takes without their members, and that of the members.
+    /// The memory used by `groups` excluding their members, and the memory used by the members.
     group_bytes: [usize; 2],
 }
 
-/// The memory that a group takes besides its name, members and offsets. The nodes of a map are at least half full.
+/// The memory used by a group, excluding its name, members and offsets. The nodes of a map are at least half full.
 pub const GROUP_BYTES: usize = 2 * size_of::<GroupEntry>() + 128;
-/// The memory that a member takes with a subscription and an assignment of the usual size.
+/// The memory used by a member with a subscription and an assignment of typical size.
 pub const MEMBER_BYTES: usize = 2048;
 
 /// A group of the shard.
@@ -128,7 +128,7 @@ impl GroupEntry {
 }
 
 impl GroupShard {
-    /// The memory of groups and offsets, and that of members.
+    /// The memory used by groups and offsets, and the memory used by members.
     pub(crate) fn bytes(&self) -> [usize; 2] {
         [self.group_bytes[0] + self.offsets.bytes(), self.group_bytes[1]]
     }
@@ -140,7 +140,7 @@ impl GroupShard {
         }
     }
 
-    /// Begins an update of a consumer group that exists.
+    /// Starts an update of an existing consumer group.
     fn consumer<'a>(&self, context: &DecisionContext<'a>, id: &GroupId) -> Option<ConsumerUpdate<'a>> {
         match &self.groups.get(id)?.group {
             Group::Consumer(group) => Some(ConsumerUpdate::new(context, id.clone(), group.clone())),
@@ -154,12 +154,12 @@ impl GroupShard {
         ClassicUpdate::new(id.clone(), context.now, GroupLimits::of(context), group)
     }
 
-    /// True for a group that no client of the classic protocol can be in.
+    /// True for a group that clients of the classic protocol cannot join.
     fn is_foreign(&self, id: &GroupId) -> bool {
         self.share(id).is_some() || self.streams(id).is_some_and(|group| !group.members.is_empty())
     }
 
-    /// Begins an update of the group that a member of the new protocol is in or joins.
+    /// Starts an update of the group that a member of the new protocol belongs to or is joining.
     fn consumer_to_join<'a>(
         &self,
         context: &DecisionContext<'a>,
@@ -173,7 +173,7 @@ impl GroupShard {
             Some(GroupEntry { is_stored, group }) => match group {
                 Group::Consumer(group) => Ok(ConsumerUpdate::new(context, id.clone(), group.clone())),
                 Group::Classic(classic) if request.epoch == 0 => {
-                    // A group that only stores offsets has no record that would have to go.
+                    // A group that only stores offsets has no record that needs to be deleted.
                     if *is_stored || !classic.is_deserted() {
                         ConsumerUpdate::upgrade(context, id, classic)
                     } else {
@@ -196,7 +196,7 @@ impl GroupShard {
         change(update, id, |update| update.heartbeat(request), GroupResponse::ConsumerGroupHeartbeat)
     }
 
-    /// What tools see of a group, or Kafka's sentence about one that is missing or not of this type.
+    /// Returns the group's description, or Kafka's error message for a group that is missing or has another type.
     fn described<T>(&self, id: &GroupId, group_type: &str, group: Option<T>) -> Result<T, ApiError> {
         group.ok_or_else(|| match self.groups.contains_key(id) {
             true => not_found(format!("Group {id} is not a {group_type} group.")),
@@ -204,7 +204,8 @@ impl GroupShard {
         })
     }
 
-    /// A client of the classic protocol joins a consumer group; one without members becomes a classic group again.
+    /// Handles a classic protocol client that joins a consumer group. A group without members is converted back to a
+    /// classic group.
     fn join_consumer_group(
         &self,
         context: &DecisionContext<'_>,
@@ -237,7 +238,7 @@ impl GroupShard {
             return self.join_consumer_group(context, update, request, id);
         } else {
             let mut update = self.update(context, &request.group);
-            // A streams group without members makes place; its offsets stay.
+            // A streams group without members is replaced; its offsets are kept.
             update.records =
                 self.streams(&request.group).map_or_else(Vec::new, |group| group.tombstones(&request.group));
             let empty = (!self.groups.contains_key(&request.group)).then(|| update.group.to_value());
@@ -329,7 +330,8 @@ impl GroupShard {
         self.of_applications().map(overview).collect()
     }
 
-    /// The groups whose lag means something. The offset of a delay topic's group stays at a record until that is due.
+    /// The groups whose lag is meaningful. A delay topic's group is excluded, because its offset stays at a record
+    /// until that record is due.
     fn of_applications(&self) -> impl Iterator<Item = (&GroupId, &GroupEntry)> {
         self.groups.iter().filter(|(id, _)| !id.starts_with(DELAY_GROUP_PREFIX))
     }
@@ -346,7 +348,7 @@ impl GroupShard {
             let topics = self.offsets.topics_of(id).filter(|topic| is_requested(topic));
             for topic in topics.filter_map(|topic| context.image.topics.by_name(topic)) {
                 for (partition, committed, pace) in self.offsets.paced(id, &topic.name) {
-                    // A negative offset stands for none.
+                    // A negative offset means that there is no offset.
                     if committed.is_for(topic.id) && committed.offset >= 0 {
                         let id = TopicIdPartition { topic: topic.id, partition };
                         offsets.push(PacedOffset { topic: topic.name.clone(), id, offset: committed.offset, pace });
@@ -374,7 +376,7 @@ impl GroupShard {
         }
     }
 
-    /// Only the history of the group changes.
+    /// Records that a departed member is still connected. Only the group's rebalance history changes.
     fn still_connected(&self, now: WallMillis, request: MemberStillConnected, id: RequestId) -> Decision<GroupShard> {
         let sign_of_life = Some(SignOfLife::Connected(request.member_id));
         let notes = RebalanceNotes { sign_of_life, ..RebalanceNotes::default() };
@@ -399,8 +401,8 @@ impl GroupShard {
         Some(self.groups.get(id)?.group.group_type())
     }
 
-    /// Replays a record of a group whose coordinator assigns. Any but a tombstone may be the first that compaction has
-    /// left.
+    /// Replays a record of a consumer, share or streams group. After compaction, any record other than a tombstone may
+    /// be the group's first.
     fn replay_modern(&mut self, record: &GroupRecord) {
         let id = record.group();
         let group_type = record.group_type();
@@ -413,7 +415,7 @@ impl GroupShard {
         }
     }
 
-    /// Replays the record of a group, which has no soft state then; `adopt` follows if there is any.
+    /// Replays a group's record, which clears its soft state. `adopt` follows if there is soft state to restore.
     fn replay_group(&mut self, id: GroupId, group: Option<Group>) {
         match group {
             Some(group) => drop(self.groups.insert(id, GroupEntry { is_stored: true, group })),
@@ -422,7 +424,7 @@ impl GroupShard {
         }
     }
 
-    /// Makes a change to one group, and counts its memory again.
+    /// Applies a change to one group, and updates its memory accounting.
     fn counting(&mut self, id: &GroupId, change: impl FnOnce(&mut GroupShard)) {
         let bytes = |shard: &GroupShard| {
             let offered = shard.classic(id).map_or(0, |group| group.members.offered_bytes());
@@ -458,7 +460,7 @@ impl GroupShard {
         }
     }
 
-    /// Forgets a group without members, record and offsets.
+    /// Drops a group that has no members, no record and no offsets.
     fn forget_unused(&mut self, id: &GroupId) {
         let is_unused = |entry: &GroupEntry| !entry.is_stored && entry.group.is_deserted();
         if self.groups.get(id).is_some_and(is_unused) && !self.offsets.has_group(id) {
@@ -557,7 +559,7 @@ impl Shard for GroupShard {
             GroupTimer::PendingMember(_, member_id) => update.expire_pending(member_id),
             GroupTimer::Join(_) => update.expire_join(),
             GroupTimer::PendingSync(_) => update.expire_sync(),
-            // Those of other groups.
+            // These timers belong to other group types.
             GroupTimer::Revocation(..)
             | GroupTimer::Rejoin(..)
             | GroupTimer::Sync(..)
@@ -615,7 +617,7 @@ impl Shard for GroupShard {
 
     fn client_code(code: ErrorCode) -> ErrorCode {
         match code {
-            // As Kafka translates the errors of the log (`CoordinatorOperationExceptionHelper`).
+            // Maps log errors in the same way as Kafka (`CoordinatorOperationExceptionHelper`).
             ErrorCode::UnknownTopicOrPartition | ErrorCode::NotEnoughReplicas | ErrorCode::RequestTimedOut => {
                 ErrorCode::CoordinatorNotAvailable
             }

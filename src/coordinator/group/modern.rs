@@ -1,10 +1,10 @@
-//! The membership of consumer, share and streams groups, whose coordinator assigns (pure).
+//! Membership for consumer, share and streams groups, in which the coordinator computes the assignment (pure).
 //!
-//! All three have members with epochs, a target for each member, and the same records and timers for these. A
-//! [`GroupKind`] supplies the rest: what is assigned, and how a member reaches its target.
+//! All three have members with epochs, a target assignment for each member, and the same records and timers for these.
+//! A [`GroupKind`] supplies the rest: what is assigned, and how a member reaches its target.
 //!
-//! Invariants: member epoch ≤ assignment epoch ≤ group epoch. `instances` changes with the records of members only.
-//! Copies are cheap: an update changes its own copy of the group record by record, as the replay does.
+//! Invariants: member epoch ≤ assignment epoch ≤ group epoch. `instances` changes only through member records. Cloning
+//! is cheap: an update changes its own copy of the group record by record, as replay does.
 
 mod notes;
 pub(super) mod update;
@@ -25,27 +25,27 @@ use ottla_base::ids::WallMillis;
 use ottla_config::GroupSettings;
 use ottla_image::ClusterImage;
 
-/// The epoch of a member that leaves for good.
+/// The epoch of a member that leaves permanently.
 pub(super) const LEAVING: i32 = -1;
 /// The epoch of a static member that left and will come back.
 pub(super) const LEAVING_STATIC: i32 = -2;
 
-/// True for a name of nothing but spaces, which stands for none; as Java's `trim` sees it.
+/// True if a name contains only whitespace, as defined by Java's `trim`. Such a name counts as absent.
 pub(super) fn is_blank(name: &str) -> bool {
     name.bytes().all(|byte| byte <= b' ')
 }
 
 /// The part of a group that depends on its type.
 pub(super) trait GroupKind: Clone + Default + Eq + Debug {
-    /// What a member says of itself.
+    /// The metadata that a member reports about itself.
     type Facts: Clone + Eq + Debug;
     /// What a member has been assigned so far.
     type Progress: Clone + Eq + Debug;
-    /// What a member is to have.
+    /// A member's target assignment.
     type Target: Clone + Default + Eq + Debug;
 
     const TYPE: GroupType;
-    /// The timers that end with a member.
+    /// The timers that are cancelled when a member is removed.
     const MEMBER_TIMERS: &'static [fn(GroupId, MemberId) -> GroupTimer];
 
     /// Applies one record of the group. Compaction leaves only the last one for each key, so any may be the first.
@@ -57,10 +57,10 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord;
     fn target_record(key: MemberKey, target: Option<&Self::Target>) -> GroupRecord;
     fn target_epoch_record(id: GroupId, value: Option<TargetEpochValue>) -> GroupRecord;
-    /// The tombstones of this part, and last that of the group.
+    /// The tombstones for the type-specific state, followed by the tombstone of the group.
     fn tombstones(&self, id: &GroupId) -> Vec<GroupRecord>;
 
-    /// A member that has said nothing and has nothing.
+    /// A member with no metadata and no assignment.
     fn new_member() -> MemberOf<Self>;
     fn epoch_of(progress: &Self::Progress) -> i32;
     fn session_timeout_ms(member: &MemberOf<Self>, settings: &GroupSettings) -> i32;
@@ -70,12 +70,12 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     /// How many partitions or active tasks the next target of a member adds.
     fn gained(before: &Self::Target, next: &Self::Target) -> usize;
 
-    /// The longest time between two polls of a member; -1 if it names none.
+    /// The maximum time between two polls of a member; -1 if it does not specify one.
     fn rebalance_timeout_ms(_facts: &Self::Facts) -> i32 {
         -1
     }
 
-    /// True for a member whose client may end its heartbeats when its application does not poll.
+    /// True for a member whose client may stop sending heartbeats when its application does not poll.
     fn may_fall_silent(_facts: &Self::Facts) -> bool {
         false
     }
@@ -85,7 +85,7 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
         Vec::new()
     }
 
-    /// The instance of a static member.
+    /// The instance id of a static member.
     fn instance(_facts: &Self::Facts) -> Option<&InstanceId> {
         None
     }
@@ -107,15 +107,15 @@ pub(super) struct ModernMember<Facts, Progress> {
 
 pub(super) type MemberOf<K> = ModernMember<<K as GroupKind>::Facts, <K as GroupKind>::Progress>;
 
-/// A group whose coordinator assigns.
+/// A group in which the coordinator computes the assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ModernGroup<K: GroupKind> {
     pub(super) epoch: i32,
-    /// A hash of the group's topics when its epoch last rose.
+    /// A hash of the group's topics at the last epoch increment.
     pub(super) metadata_hash: i64,
     /// The group epoch that the targets were computed for.
     pub(super) assignment_epoch: i32,
-    /// When they were; 0 if the next computation need not wait.
+    /// When the targets were computed; 0 if the next computation does not have to wait.
     assigned_ms: WallMillis,
     pub(super) members: OrdMap<MemberId, ModernMember<K::Facts, K::Progress>>,
     pub(super) targets: OrdMap<MemberId, Arc<K::Target>>,
@@ -124,7 +124,7 @@ pub(super) struct ModernGroup<K: GroupKind> {
 }
 
 impl<K: GroupKind> ModernGroup<K> {
-    /// A group without members, which the journal knows nothing of yet.
+    /// Creates a group without members that has no records in the journal yet.
     pub(super) fn new() -> ModernGroup<K> {
         ModernGroup {
             epoch: 1,
@@ -176,7 +176,7 @@ impl<K: GroupKind> ModernGroup<K> {
         self.targets.get(member_id).cloned().unwrap_or_default()
     }
 
-    /// Refuses to show offsets to a member whose epoch is not the current one.
+    /// Rejects an offset fetch from a member whose epoch is not current.
     pub(super) fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
         let is_current = K::epoch_of(&self.member(member_id)?.progress) == epoch;
         if is_current { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
@@ -193,7 +193,7 @@ impl<K: GroupKind> ModernGroup<K> {
         records
     }
 
-    /// The timers of the group after a load: all sessions begin anew, and so does the time to revoke.
+    /// The timers to set after the group is loaded: all session and revocation timeouts restart.
     pub(super) fn timers(&self, id: &GroupId, context: &DecisionContext<'_>) -> Vec<TimerChange<GroupTimer>> {
         let settings = group_settings(context, id);
         let mut timers = Vec::new();

@@ -1,8 +1,8 @@
-//! The offsets of the groups of one shard: committed ones, and those of open transactions (pure).
+//! The offsets of the groups of one shard: committed offsets, and the pending offsets of open transactions (pure).
 //!
-//! Invariants: only `replay` and `end_transaction` write. Of two commits for a partition the one with the higher
-//! journal offset counts, even if its transaction ends first. A group without offsets has no entry, and a topic without
-//! offsets has none in its group.
+//! Invariants: only `replay` and `end_transaction` modify them. Of two commits for a partition, the one with the higher
+//! journal offset wins, even if its transaction ends first. A group without offsets has no entry, and a topic without
+//! offsets has no entry in its group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,27 +16,28 @@ use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, 
 pub struct Committed {
     /// The next offset to consume.
     pub offset: Offset,
-    /// Leader epoch of the last record consumed; -1 if the client did not say.
+    /// Leader epoch of the last record consumed; -1 if the client did not provide one.
     pub leader_epoch: LeaderEpoch,
     pub metadata: Arc<str>,
     pub commit_ms: WallMillis,
-    /// Expiry asked for by the request; the group's own rule applies where there is none.
+    /// The expiry time that the request specified. If there is none, the group's expiry rule applies.
     pub expire_ms: Option<WallMillis>,
-    /// The topic committed for; zero if it was not known.
+    /// The id of the topic that the commit was made for; zero if it was not known.
     pub topic_id: TopicId,
-    /// Where in the journal the commit stands.
+    /// The journal offset of the commit record.
     pub record_offset: Offset,
 }
 
 impl Committed {
-    /// False if the commit was made for another topic of the same name, deleted since. An unknown id (zero) on either
-    /// side proves nothing.
+    /// False if the commit was made for an earlier, since deleted topic with the same name. An unknown id (zero) on
+    /// either side counts as a match.
     pub fn is_for(&self, topic_id: TopicId) -> bool {
         topic_id.is_zero() || self.topic_id.is_zero() || self.topic_id == topic_id
     }
 }
 
-/// When the offsets of a group expire (KIP-211). A group that fits none of these keeps all of its offsets.
+/// The rule by which a group's offsets expire (KIP-211). A group that matches none of the variants keeps all of its
+/// offsets.
 #[derive(Clone, Copy, Debug)]
 pub enum Expiry<'a> {
     /// A group with a protocol type and no members: counted from the time it became empty, or from each commit if that
@@ -53,17 +54,17 @@ pub enum Expiry<'a> {
 pub struct Expired {
     /// One tombstone per offset.
     pub tombstones: Vec<GroupRecord>,
-    /// Nothing is left once they are appended; an empty group then gets a tombstone of its own.
+    /// True if no offsets remain once the tombstones are appended. An empty group then gets its own tombstone.
     pub all: bool,
 }
 
-/// The offsets of one partition in one group; at least one.
+/// The committed and pending offsets of one partition in one group. There is always at least one.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct PartitionOffsets {
     committed: Option<Committed>,
     /// Offsets committed in open transactions, by producer.
     pending: BTreeMap<ProducerId, Committed>,
-    /// Follows from the commits that the journal has, and decides nothing. Boxed, because a node of the map has room
+    /// Derived from the commits in the journal, and never used in a decision. Boxed, because a map node reserves space
     /// for eleven partitions, however few a topic has.
     pace: Option<Box<OffsetPace>>,
 }
@@ -92,18 +93,18 @@ pub struct Offsets {
     bytes: usize,
 }
 
-/// The memory that an offset takes besides its metadata. The nodes of a map are at least half full.
+/// The memory used by an offset, excluding its metadata. The nodes of a map are at least half full.
 pub const OFFSET_BYTES: usize = 2 * size_of::<PartitionOffsets>() + size_of::<OffsetPace>() + 32;
-/// The first node of a map has room for eleven entries.
+/// The first node of a map reserves space for eleven entries.
 const NODE_ENTRIES: usize = 12;
 
 impl Offsets {
-    /// The memory that the offsets take.
+    /// The memory used by the offsets.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The memory of the entries on the way to one offset, and of that offset.
+    /// The memory used by one offset and by the group and topic entries that contain it.
     fn bytes_at(&self, key: &OffsetKey) -> usize {
         let Some(topics) = self.groups.get(&key.group) else { return 0 };
         let of_pending = |it: &Committed| NODE_ENTRIES * size_of::<Committed>() + it.metadata.len();
@@ -119,15 +120,15 @@ impl Offsets {
         own + topics.get(&key.topic).map_or(0, of_topic)
     }
 
-    /// Makes a change to the offsets of one key, and counts their memory again.
+    /// Applies a change to the offsets of one key, and updates the memory accounting.
     fn counting(&mut self, key: &OffsetKey, change: impl FnOnce(&mut Offsets)) {
         self.bytes -= self.bytes_at(key);
         change(self);
         self.bytes += self.bytes_at(key);
     }
 
-    /// Applies an offset record that stands at `record_offset`. An offset that is part of a `transaction` is pending
-    /// until the transaction ends. A record without a value deletes the offset, and all pending ones with it.
+    /// Applies the offset record at `record_offset`. An offset that is part of a `transaction` is pending until the
+    /// transaction ends. A record without a value deletes the offset, including all pending ones.
     pub fn replay(
         &mut self,
         record_offset: Offset,
@@ -169,7 +170,7 @@ impl Offsets {
         let Some(offsets) = self.partition_mut(key) else { return };
         let Some(pending) = offsets.pending.remove(&producer) else { return };
         if offsets.pending.is_empty() {
-            // An emptied map keeps its node.
+            // An emptied map keeps its node allocated, so replace it.
             offsets.pending = BTreeMap::new();
         }
         let is_newer = offsets.committed.as_ref().is_none_or(|at| at.record_offset < pending.record_offset);
@@ -220,7 +221,7 @@ impl Offsets {
         self.groups.get(group).into_iter().flat_map(BTreeMap::keys)
     }
 
-    /// The committed offsets of a group in one topic, with their paces.
+    /// The committed offsets of a group in one topic, with the rates at which they advance.
     pub fn paced<'a>(
         &'a self,
         group: &str,
@@ -273,14 +274,15 @@ impl Offsets {
         Expired { tombstones, all }
     }
 
-    /// Tombstones for all offsets of a group: for DeleteGroups.
+    /// Tombstones for all offsets of a group, used by DeleteGroups.
     pub fn tombstones_of_group(&self, group: &str) -> Vec<GroupRecord> {
         let Some((group, topics)) = self.groups.get_key_value(group) else { return Vec::new() };
         let tombstone = |(topic, partition, _)| GroupRecord::offset_tombstone(group, topic, partition);
         partitions_of(topics).map(tombstone).collect()
     }
 
-    /// Tombstones for the offsets of a deleted topic in every group. Commits for a later topic of that name stay.
+    /// Tombstones for the offsets of a deleted topic in every group. Commits for a later topic with the same name are
+    /// kept.
     pub fn tombstones_of_topic(&self, topic: &str, topic_id: TopicId) -> Vec<GroupRecord> {
         let mut tombstones = Vec::new();
         for (group, topics) in &self.groups {
@@ -309,7 +311,7 @@ fn is_expired(topic: &TopicName, committed: &Committed, rule: Expiry<'_>, now: W
     };
     match committed.expire_ms {
         Some(expire_ms) => now >= expire_ms,
-        // Saturating, because times in the journal are not to be trusted more than any other byte on the disk.
+        // Saturating, because timestamps in the journal are untrusted, like any other data on disk.
         None => now.saturating_sub(since_ms) >= retention_ms,
     }
 }

@@ -1,16 +1,18 @@
-//! How fast an offset rises, from three samples (pure).
+//! Estimates the rate at which an offset advances, from three samples (pure).
 //!
-//! Invariant: `older ≤ newer ≤ latest`, in time and in offsets. An offset or a clock that goes back begins anew.
+//! Invariant: `older ≤ newer ≤ latest`, both in time and in offsets. If the offset or the clock moves backwards, the
+//! measurement restarts.
 
 use ottla_base::ids::{Offset, WallMillis};
 
-/// The pace is measured over one to two such spans.
+/// The rate is measured over one to two intervals of this length.
 const STEP_MS: i64 = 30_000;
 const SPAN_MS_MIN: i64 = 2_000;
-/// An offset stands still after this time without a sample, or after twice the usual time between samples.
+/// An offset is considered idle after this time without a sample, or after twice the usual time between samples if that
+/// is longer.
 const SILENCE_MS_MIN: i64 = 15_000;
 
-/// The course of an offset in about the last minute.
+/// The progress of an offset over about the last minute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetPace {
     older: (WallMillis, Offset),
@@ -23,7 +25,7 @@ pub struct OffsetPace {
 }
 
 impl OffsetPace {
-    /// The longest time between two samples that is measured as it was.
+    /// The longest measured gap between two samples. Longer gaps are clamped to this value.
     pub const WINDOW_MS: i64 = 2 * STEP_MS;
 
     pub fn new(at_ms: WallMillis, offset: Offset) -> OffsetPace {
@@ -36,7 +38,7 @@ impl OffsetPace {
         self.latest.0
     }
 
-    /// Takes a sample. The offset is taken to have stood still since the one before.
+    /// Adds a sample. The offset is assumed to have stayed unchanged since the previous sample.
     pub fn note(&mut self, at_ms: WallMillis, offset: Offset) {
         let (before_ms, before) = self.latest;
         if offset < before || at_ms < before_ms {
@@ -57,7 +59,7 @@ impl OffsetPace {
         }
     }
 
-    /// Offsets in a second; `None` while the samples are too close to each other.
+    /// The rate in offsets per second; `None` while the samples are too close together.
     pub fn per_second(&self, now: WallMillis) -> Option<f64> {
         if now.saturating_sub(self.latest.0) > SILENCE_MS_MIN.max(2 * self.gap_ms) {
             return Some(0.0);

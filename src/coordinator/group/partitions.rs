@@ -1,20 +1,20 @@
-//! Sets of partitions by the ids of their topics, as records and answers list them (pure).
+//! Sets of partitions keyed by topic id, and their representation in records and responses (pure).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::consumer::record::TopicPartitionsValue;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 
-/// Partitions that a member is to have.
+/// A set of partitions, such as a member's target assignment.
 pub type PartitionSet = BTreeSet<TopicIdPartition>;
 
-/// Partitions that a member has, with the epoch in which it got each.
+/// The partitions that a member owns, with the epoch in which each was assigned.
 pub type AssignedPartitions = BTreeMap<TopicIdPartition, i32>;
 
-/// Partitions as answers list them.
+/// Partitions grouped by topic, as responses list them.
 pub type PartitionsByTopic = Vec<(TopicId, Vec<PartitionIndex>)>;
 
-/// Lists partitions, which are in order, by topic.
+/// Groups sorted partitions by topic.
 pub fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a TopicIdPartition>) -> PartitionsByTopic {
     let mut topics: PartitionsByTopic = Vec::new();
     for TopicIdPartition { topic, partition } in partitions {
@@ -35,14 +35,14 @@ pub fn partition_set(topics: &[TopicPartitionsValue]) -> PartitionSet {
     found
 }
 
-/// A target as its record lists it.
+/// Converts a target assignment to its record representation.
 pub fn target_value(partitions: &PartitionSet) -> Vec<TopicPartitionsValue> {
     let of_topic =
         |(topic_id, partitions)| TopicPartitionsValue { topic_id, partitions, assignment_epochs: Vec::new() };
     by_topic(partitions).into_iter().map(of_topic).collect()
 }
 
-/// What a member has, as its record lists it.
+/// Converts a member's current assignment to its record representation.
 pub fn assigned_value(partitions: &AssignedPartitions) -> Vec<TopicPartitionsValue> {
     let mut topics = target_value(&partitions.keys().copied().collect());
     let mut epochs = partitions.values();
@@ -52,7 +52,7 @@ pub fn assigned_value(partitions: &AssignedPartitions) -> Vec<TopicPartitionsVal
     topics
 }
 
-/// The partitions that a record of a member with this epoch lists. Kafka before 4.3 wrote no assignment epochs.
+/// Reads the partitions from the record of a member with this epoch. Kafka before 4.3 did not write assignment epochs.
 pub fn assigned_partitions(topics: &[TopicPartitionsValue], member_epoch: i32) -> AssignedPartitions {
     let mut assigned = AssignedPartitions::new();
     for topic in topics {

@@ -1,9 +1,9 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them.
 //!
-//! Invariants: every version that Kafka ever wrote is read for ever. Offset values are written as version 4, or 1 if
-//! they carry an expiry of their own; group values as version 3, because Kafka 4.4 still writes that (version 4 holds
-//! the same fields). Records of a type that is not in the table are skipped; a known type with an unknown version, a
-//! length past the end or bytes left over is an error.
+//! Invariants: every version that Kafka has ever written stays readable. Offset values are written as version 4, or as
+//! version 1 if they carry their own expiry time. Group values are written as version 3, because Kafka 4.4 still writes
+//! that (version 4 has the same fields). Records of a type that is not in the table are skipped. For a known type, an
+//! unknown version, a length past the end of the input, or trailing bytes are an error.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::message::{MessageField, RecordValue, decode_key, encode_key, record_t
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, WallMillis};
 
 record_types! {
-    /// One fact about a group. No value is a tombstone.
+    /// One record about a group. A record without a value is a tombstone.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub enum GroupRecord {
         /// The committed offset of one partition for one group (`OffsetCommitKey`, `OffsetCommitValue`). Kafka before
@@ -32,37 +32,37 @@ record_types! {
         2 => ClassicGroup(Arc<str>, ClassicGroupValue);
         /// The epoch of a consumer group (KIP-848), and what it was computed from.
         3 => ConsumerGroup(Arc<str>, ConsumerGroupValue);
-        /// A member of a consumer group, as it describes itself.
+        /// The metadata that a consumer group member reports about itself.
         5 => ConsumerMember(MemberKey, ConsumerMemberValue);
         /// The group epoch that the target assignment was computed for.
         6 => ConsumerTargetEpoch(Arc<str>, TargetEpochValue);
-        /// The partitions that a member is to have.
+        /// The target assignment of a member.
         7 => ConsumerTarget(MemberKey, TargetValue);
-        /// The partitions that a member has.
+        /// The current assignment of a member.
         8 => ConsumerAssignment(MemberKey, AssignmentValue);
-        /// A member of a share group (KIP-932), as it describes itself.
+        /// The metadata that a share group member (KIP-932) reports about itself.
         10 => ShareMember(MemberKey, ShareMemberValue);
         /// The epoch of a share group.
         11 => ShareGroup(Arc<str>, ShareGroupValue);
         /// The group epoch that the target assignment was computed for.
         12 => ShareTargetEpoch(Arc<str>, TargetEpochValue);
-        /// The partitions that a member is to read.
+        /// The target assignment of a share group member.
         13 => ShareTarget(MemberKey, TargetValue);
-        /// The partitions that a member reads.
+        /// The current assignment of a share group member.
         14 => ShareAssignment(MemberKey, ShareAssignmentValue);
         /// The partitions whose delivery state is kept for the group.
         15 => SharedPartitions(Arc<str>, SharedPartitionsValue);
         /// The epoch of a streams group (KIP-1071).
         17 => StreamsGroup(Arc<str>, StreamsGroupValue);
-        /// A member of a streams group, as it describes itself.
+        /// The metadata that a streams group member reports about itself.
         19 => StreamsMember(MemberKey, StreamsMemberValue);
         /// The group epoch that the target assignment was computed for.
         20 => StreamsTargetEpoch(Arc<str>, TargetEpochValue);
-        /// The tasks that a member is to have.
+        /// The target task assignment of a member.
         21 => StreamsTarget(MemberKey, StreamsTargetValue);
-        /// The tasks that a member has.
+        /// The current task assignment of a member.
         22 => StreamsAssignment(MemberKey, StreamsAssignmentValue);
-        /// What the application computes.
+        /// The topology of the streams application.
         23 => StreamsTopology(Arc<str>, TopologyValue);
         /// The topics that match a regular expression of the group.
         16 => ConsumerRegex(RegexKey, RegexValue);
@@ -85,14 +85,14 @@ structure! {
     pub struct OffsetValue {
         /// The next offset to consume.
         pub offset: Offset;
-        /// Leader epoch of the last record consumed (KIP-320); -1 if the client did not say.
+        /// Leader epoch of the last record consumed (KIP-320); -1 if the client did not provide one.
         pub leader_epoch: LeaderEpoch = -1, in 3..;
-        /// The client's own note; often empty.
+        /// Free-form metadata from the client; often empty.
         pub metadata: Arc<str>;
         /// When the broker accepted the commit.
         pub commit_ms: WallMillis;
-        /// When the offset expires, if the request named a retention time (OffsetCommit v2 to v4). Such a value is
-        /// written in a version that has room for neither leader epoch nor topic id.
+        /// When the offset expires, if the request specified a retention time (OffsetCommit v2 to v4). Such a value is
+        /// written in a version that has no fields for the leader epoch or the topic id.
         pub expire_ms: Option<WallMillis> = None, in 1..=1;
         /// The topic the offset belongs to; zero if it was not known.
         pub topic_id: TopicId = KafkaUuid::ZERO, in 4.., tag 0;
@@ -150,7 +150,7 @@ structure! {
         pub client_id: Arc<str>;
         /// The address it connected from, as Kafka prints it: `/10.0.0.1`.
         pub client_host: Arc<str>;
-        /// The session timeout where the record is too old to say.
+        /// Defaults to the session timeout in record versions that lack this field.
         pub rebalance_timeout_ms: i32 = -1, in 1..;
         pub session_timeout_ms: i32;
         /// The member's metadata for the chosen protocol.
@@ -183,7 +183,7 @@ macro_rules! named_groups {
 
 named_groups! { OffsetKey MemberKey RegexKey }
 
-/// The same for every type of record, whatever the types of its key and value are.
+/// Evaluates the same expression for every record type, regardless of its key and value types.
 macro_rules! each_record {
     ($record:expr, |$key:ident, $value:ident| $body:expr) => {
         match $record {
@@ -217,7 +217,7 @@ impl GroupRecord {
         each_record!(self, |key, _value| key.group())
     }
 
-    /// The type of the group that has such records; `None` for offsets, which any may have.
+    /// The group type that this record belongs to; `None` for offsets, which any group may have.
     pub fn group_type(&self) -> Option<GroupType> {
         match self {
             GroupRecord::Offset(..) => None,
@@ -243,7 +243,7 @@ impl GroupRecord {
         }
     }
 
-    /// True if the record deletes what earlier ones with its key said.
+    /// True if the record deletes the earlier records with its key.
     pub fn is_tombstone(&self) -> bool {
         each_record!(self, |_key, value| value.is_none())
     }

@@ -1,7 +1,7 @@
-//! The requests about classic groups and offsets with their answers, and the words that all types of groups share.
-//! Nothing here is of the wire protocol.
+//! The requests and responses for classic groups and offsets, and the definitions that all group types share. Nothing
+//! here is part of the wire protocol.
 //!
-//! Invariants: member ids that a decision may have to hand out come with the request, because a decision uses no
+//! Invariants: any member id that a decision may have to issue is supplied in the request, because decisions use no
 //! randomness. An empty member id means "none".
 
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct JoinGroup {
     pub group: GroupId,
     pub member_id: MemberId,
     pub instance_id: Option<InstanceId>,
-    /// The member id to hand out if the joining member has none.
+    /// The member id to issue if the joining member has none.
     pub new_member_id: MemberId,
     pub client_id: Arc<str>,
     /// The address the client connected from, as Kafka prints it: `/10.0.0.1`.
@@ -44,13 +44,13 @@ pub struct JoinGroup {
     pub protocol_type: Arc<str>,
     /// In the member's order of preference.
     pub protocols: Arc<[Protocol]>,
-    /// The client can be told to come back with the id it is given (v4, KIP-394).
+    /// The client can be told to rejoin with the member id that it is given (v4, KIP-394).
     pub takes_member_id_first: bool,
     /// The client understands `SkipAssignment` (v9, KIP-814).
     pub takes_skip_assignment: bool,
-    /// Why the member joins, in the client's words (v8, KIP-800).
+    /// The client's reason for joining (v8, KIP-800).
     pub reason: Option<Arc<str>>,
-    /// The id of the connection that the request came over, if the client has one of its own.
+    /// The id of the connection that the request arrived on, if the client has its own connection.
     pub connection: Option<u64>,
 }
 
@@ -81,17 +81,17 @@ pub struct GroupHeartbeat {
 #[derive(Clone, Debug)]
 pub struct LeaveGroup {
     pub group: GroupId,
-    /// Of the sender: the member itself, or an administrator.
+    /// The client id of the sender, which is the member itself or an administrator.
     pub client_id: Arc<str>,
     pub members: Vec<Leaving>,
 }
 
-/// A member that leaves: by member id, or by instance id alone if an administrator removes a static member.
+/// A leaving member, identified by member id, or by instance id alone if an administrator removes a static member.
 #[derive(Clone, Debug)]
 pub struct Leaving {
     pub member_id: MemberId,
     pub instance_id: Option<InstanceId>,
-    /// Why, in the client's words (v5, KIP-800).
+    /// The client's reason for leaving (v5, KIP-800).
     pub reason: Option<Arc<str>>,
 }
 
@@ -104,11 +104,11 @@ pub struct MemberStillConnected {
 }
 
 impl MemberStillConnected {
-    /// A consumer that is closed ends its connections well within this time.
+    /// A consumer that is closed closes its connections well within this time.
     pub const AFTER_MS: i64 = 3_000;
 }
 
-/// OffsetCommit, of partitions that exist.
+/// An OffsetCommit request, restricted to partitions that exist.
 #[derive(Clone, Debug)]
 pub struct CommitOffsets {
     pub group: GroupId,
@@ -116,9 +116,9 @@ pub struct CommitOffsets {
     pub generation: i32,
     pub member_id: MemberId,
     pub instance_id: Option<InstanceId>,
-    /// How long to keep the offsets, if the request says so (v2 to v4).
+    /// How long to keep the offsets, if the request specifies it (v2 to v4).
     pub retention_ms: Option<i64>,
-    /// The client knows `GroupIdNotFound` (v9); others are told `IllegalGeneration`.
+    /// The client understands `GroupIdNotFound` (v9). Other clients receive `IllegalGeneration`.
     pub knows_group_id_not_found: bool,
     /// The transaction that the offsets are part of (TxnOffsetCommit).
     pub transaction: Option<OpenTransaction>,
@@ -138,7 +138,7 @@ pub struct CommitTopic {
 pub struct CommitPartition {
     pub index: PartitionIndex,
     pub offset: Offset,
-    /// -1 if the client did not say.
+    /// -1 if the client did not provide a leader epoch.
     pub leader_epoch: LeaderEpoch,
     pub metadata: Arc<str>,
 }
@@ -149,29 +149,29 @@ pub struct FetchOffsets {
     pub group: GroupId,
     /// `None`: everything the group committed.
     pub topics: Option<Vec<(TopicName, Vec<PartitionIndex>)>>,
-    /// Refuse offsets that an open transaction may change (KIP-447).
+    /// Return an error for offsets that an open transaction may change (KIP-447).
     pub require_stable: bool,
-    /// The member that asks, and its epoch, if it says so (v9); checked in a consumer group.
+    /// The requesting member and its epoch, if provided (v9). Validated in a consumer group.
     pub member: Option<(MemberId, i32)>,
 }
 
-/// ListGroups. An empty filter lets everything pass.
+/// ListGroups. An empty filter matches all groups.
 #[derive(Clone, Debug)]
 pub struct ListGroups {
-    /// Names of states, in any case.
+    /// State names, matched case-insensitively.
     pub states: Vec<String>,
-    /// Names of group types, in any case.
+    /// Group type names, matched case-insensitively.
     pub types: Vec<String>,
 }
 
-/// OffsetDelete, of partitions that exist.
+/// An OffsetDelete request, restricted to partitions that exist.
 #[derive(Clone, Debug)]
 pub struct DeleteOffsets {
     pub group: GroupId,
     pub topics: Vec<(TopicName, Vec<PartitionIndex>)>,
 }
 
-/// DescribeGroups, for one group; `GroupIdNotFound` also for a group of another type.
+/// DescribeGroups, for one group. A group of another type also results in `GroupIdNotFound`.
 #[derive(Clone, Debug)]
 pub struct DescribeGroup(pub GroupId);
 
@@ -179,22 +179,22 @@ pub struct DescribeGroup(pub GroupId);
 #[derive(Clone, Debug)]
 pub struct DeleteGroup(pub GroupId);
 
-/// What metrics show of every group.
+/// Requests a summary of every group, for metrics.
 #[derive(Clone, Debug)]
 pub struct SummarizeGroups;
 
-/// Topics that the cluster deleted, by name and id: the offsets committed for them are deleted, too.
+/// Deletes the offsets committed for topics that were deleted from the cluster, given by name and id.
 #[derive(Clone, Debug)]
 pub struct DeleteTopicOffsets(pub Vec<(TopicName, TopicId)>);
 
-/// The offsets of deleted topics are deleted.
+/// The response to a request to delete the offsets of deleted topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicOffsetsDeleted {
     /// One batch could not hold all tombstones; send the request again.
     pub more: bool,
 }
 
-/// A member is in the generation that has begun.
+/// The response to a successful JoinGroup: the member is part of the new generation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Joined {
     pub member_id: MemberId,
@@ -202,7 +202,7 @@ pub struct Joined {
     pub protocol_type: Option<Arc<str>>,
     pub protocol: Option<Arc<str>>,
     pub leader: MemberId,
-    /// The leader is not to assign: what was assigned stays (KIP-814).
+    /// The leader must skip the assignment step, because the existing assignment is kept (KIP-814).
     pub skip_assignment: bool,
     /// All members, for the leader only.
     pub members: Vec<JoinedMember>,
@@ -216,24 +216,24 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// A join that did not happen.
+/// The response to a rejected JoinGroup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinRefused {
     pub code: ErrorCode,
-    /// With `MemberIdRequired` the id to come back with.
+    /// With `MemberIdRequired`, the id that the client must rejoin with.
     pub member_id: MemberId,
 }
 
-/// What a member has to do in this generation.
+/// The response to a successful SyncGroup: the member's assignment for this generation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Synced {
     pub protocol_type: Option<Arc<str>>,
     pub protocol: Option<Arc<str>>,
-    /// The bytes that the leader assigned; empty if the leader forgot the member.
+    /// The assignment from the leader; empty if the leader omitted the member.
     pub assignment: Bytes,
 }
 
-/// How one member's leaving went.
+/// The result of a LeaveGroup request for one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Left {
     pub member_id: MemberId,
@@ -241,7 +241,7 @@ pub struct Left {
     pub code: ErrorCode,
 }
 
-/// A code for each partition of a topic, in the order of the request.
+/// An error code for each partition of a topic, in request order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicOutcome {
     pub topic: TopicName,
@@ -255,7 +255,7 @@ pub struct FetchedTopic {
     pub partitions: Vec<FetchedOffset>,
 }
 
-/// A committed offset; -1 for offset and epoch if there is none, or if `code` refuses it.
+/// A committed offset. The offset and epoch are -1 if there is none, or if `code` is an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedOffset {
     pub index: PartitionIndex,
@@ -266,7 +266,7 @@ pub struct FetchedOffset {
 }
 
 impl FetchedOffset {
-    /// No offset, for the reason that `code` gives.
+    /// A result without an offset. `code` gives the reason.
     pub fn none(index: PartitionIndex, code: ErrorCode) -> FetchedOffset {
         FetchedOffset { index, offset: -1, leader_epoch: -1, metadata: "".into(), code }
     }
@@ -281,7 +281,7 @@ pub enum GroupType {
     Consumer,
     /// The members share partitions, and acknowledge each record (KIP-932).
     Share,
-    /// The coordinator assigns the tasks of an application (KIP-1071).
+    /// The coordinator assigns the tasks of a Kafka Streams application (KIP-1071).
     Streams,
 }
 
@@ -303,14 +303,14 @@ pub enum GroupState {
     Empty,
     PreparingRebalance,
     CompletingRebalance,
-    /// The topology of a streams group does not fit the topics that exist.
+    /// The topology of a streams group does not match the existing topics.
     NotReady,
-    /// The members of a consumer group are to get new targets.
+    /// A new target assignment is pending for the members of a consumer group.
     Assigning,
-    /// Not every member of a consumer group has its target.
+    /// Some members of a consumer group have not reached their target assignment yet.
     Reconciling,
     Stable,
-    /// Only ever shown: a dead group is one that is not there.
+    /// Only reported, never stored: a dead group is one that does not exist.
     Dead,
 }
 
@@ -362,7 +362,7 @@ pub struct ListedGroup {
     pub state: GroupState,
 }
 
-/// A group as metrics show it.
+/// The summary of a group, for metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupSummary {
     pub group: GroupId,
@@ -389,13 +389,13 @@ pub enum GroupTimer {
     Session(GroupId, MemberId),
     /// The join phase ends, or the initial delay of a new group.
     Join(GroupId),
-    /// A member was given an id and did not come back with it.
+    /// A client was issued a member id and did not rejoin with it.
     PendingMember(GroupId, MemberId),
     /// Members that joined did not send SyncGroup.
     PendingSync(GroupId),
-    /// A member of a consumer group did not give its partitions back.
+    /// A member of a consumer group did not revoke its partitions in time.
     Revocation(GroupId, MemberId),
-    /// A streams group has waited for more members.
+    /// The initial delay, during which a streams group waits for more members, has elapsed.
     InitialDelay(GroupId),
     /// A classic member of a consumer group did not join again.
     Rejoin(GroupId, MemberId),

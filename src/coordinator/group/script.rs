@@ -1,21 +1,21 @@
-//! The lines of the scripts in `scripts/`.
+//! The commands of the test scripts in `scripts/`.
 //!
 //! | line | meaning |
 //! |---|---|
-//! | `limits initial=3s max=2 retention=1h check=10m metadata=8` | other limits; the shard is loaded anew |
+//! | `limits initial=3s max=2 retention=1h check=10m metadata=8` | changes the limits and reloads the shard |
 //! | `join g as=m1` / `join g member=m1` | a join without id (which would get `m1`), or with one; `v=` API version |
 //! | `sync g m1 gen=1 assign=m1:x,m2:y` | the assignment is text |
 //! | `heartbeat g m1 gen=1` · `leave g m1 -/i1` | `member/instance`, `-` for no member id |
 //! | `commit g t-0@5 member=m1 gen=1` · `fetch g t-0` | without `member` and `gen` a simple commit |
 //! | `commit g t-0@5 txn=7` · `fetch g t-0 stable=yes` | in the transaction of producer 7 · stable offsets only |
-//! | `end-txn 7 commit` · `end-txn 7 abort` | the marker of the transaction |
+//! | `end-txn 7 commit` · `end-txn 7 abort` | the transaction marker |
 //! | `describe g` · `list state=Stable type=classic` · `delete g` · `delete-offsets g t-0` · `topics-deleted t` | |
 //! | `rebalances g` · `still-connected g m1` | the history · the connection over which the member left is open |
 //! | `leave g m1 reason=a_b client=admin` · `join g reason=a_b conn=2 owned=t-0` | `_` is a space |
-//! | `sync g m1 gen=1 assign=m1:t-0+t-1` | an assignment that begins like this is a consumer's |
+//! | `sync g m1 gen=1 assign=m1:t-0+t-1` | an assignment in this form is encoded as a consumer assignment |
 //! | `tick 3s` | time passes, timers fire |
-//! | `reload` | the shard is loaded anew from its records |
-//! | `refused` + a request | the journal refuses: the decision is dropped |
+//! | `reload` | reloads the shard from its records |
+//! | `refused` + a request | the journal rejects the append, so the decision is dropped |
 
 use std::fmt::Write as _;
 
@@ -38,7 +38,7 @@ scripts! { GroupShard:
     causes_classic causes_consumer causes_share_streams poll_interval_classic poll_interval_consumer
 }
 
-/// The user data of a consumer's assignment that a script wrote, and shows as it was written.
+/// The user data that marks a consumer assignment as written by a script, so that it is printed in script notation.
 const BY_SCRIPT: Bytes = Bytes::from_static(b"script");
 
 impl Scripted for GroupShard {
@@ -81,7 +81,7 @@ impl Scripted for GroupShard {
         format!("#{id} {response}")
     }
 
-    /// The journal gives the same groups and offsets again, but for soft state.
+    /// Asserts that replaying the journal produces the same groups and offsets, except for soft state.
     fn assert_same(&self, replayed: &GroupShard) {
         assert_eq!(replayed.offsets, self.offsets, "replayed and live offsets");
         let stored = |shard: &GroupShard| {

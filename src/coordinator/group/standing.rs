@@ -1,4 +1,5 @@
-//! What operators are shown of groups beyond Kafka's APIs: the pace of their offsets, and their rebalances.
+//! Group status for operators, beyond what Kafka's APIs provide: the rate at which offsets advance, and the rebalance
+//! history.
 
 use std::collections::BTreeSet;
 
@@ -7,23 +8,23 @@ use super::pace::OffsetPace;
 use super::requests::{GroupId, ListedGroup, SharedPartition};
 use ottla_base::ids::{Offset, TopicIdPartition, TopicName, WallMillis};
 
-/// Asks where groups stand.
+/// A request for the status of groups.
 #[derive(Clone, Debug)]
 pub enum ReadGroupStandings {
-    /// One group. Only this answer has rebalances.
+    /// One group. Only this variant returns the rebalance history.
     Of(GroupId),
-    /// The groups that use a topic, with their offsets in it alone.
+    /// The groups that use a topic, with only their offsets in that topic.
     Reading(TopicName),
     All,
 }
 
-/// Where a group stands.
+/// The status of one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupStanding {
     pub listed: ListedGroup,
     pub members: usize,
     pub subscribed: BTreeSet<TopicName>,
-    /// Of topics that exist, by topic and partition.
+    /// The offsets in existing topics, ordered by topic and partition.
     pub offsets: Vec<PacedOffset>,
     /// The partitions that a share group reads.
     pub shared: Vec<SharedPartition>,
@@ -31,11 +32,11 @@ pub struct GroupStanding {
     pub rebalanced_ms: Vec<WallMillis>,
     /// Oldest first.
     pub rebalances: Vec<GroupRebalance>,
-    /// Nothing is known of rebalances before this time.
+    /// Rebalances before this time are unknown.
     pub counted_since_ms: WallMillis,
 }
 
-/// The next offset that a group reads in a partition, and how fast that rises.
+/// The next offset that a group will read in a partition, and the rate at which it advances.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PacedOffset {
     pub topic: TopicName,

@@ -1,7 +1,7 @@
-//! SyncGroup, by which the leader assigns and all members fetch their assignment, and Heartbeat (pure).
+//! SyncGroup, with which the leader submits the assignment and all members fetch theirs, and Heartbeat (pure).
 //!
-//! Invariants: the assignment is in the journal before a member learns it. A member that waits for it counts as alive;
-//! a member that joins and never sends SyncGroup is removed after the rebalance timeout.
+//! Invariants: the assignment is in the journal before any member receives it. A member that is waiting for it counts
+//! as alive. A member that joins and never sends SyncGroup is removed after the rebalance timeout.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use crate::shard::{RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
 
 impl ClassicGroup {
-    /// Refuses a sync that does not belong to this generation, or comes while the next one is being made.
+    /// Rejects a SyncGroup request that does not belong to this generation, or that arrives while the next generation
+    /// is being prepared.
     pub(super) fn check_sync(&self, request: &SyncGroup) -> Result<(), ErrorCode> {
         self.member(&request.member_id, request.instance_id.as_deref())?;
         if request.generation != self.generation {
@@ -34,13 +35,13 @@ impl ClassicGroup {
         }
     }
 
-    /// The member a heartbeat keeps alive.
+    /// Validates a heartbeat, and returns the member that it keeps alive.
     pub(super) fn check_heartbeat(&self, request: &GroupHeartbeat) -> Result<&ClassicMember, ErrorCode> {
         let member = self.member(&request.member_id, request.instance_id.as_deref())?;
         if request.generation == self.generation { Ok(member) } else { Err(ErrorCode::IllegalGeneration) }
     }
 
-    /// What a live member is to know of the group.
+    /// The heartbeat result for a live member, which tells it whether the group is rebalancing.
     pub(super) fn heartbeat(&self) -> Result<(), ErrorCode> {
         match self.phase {
             ClassicPhase::PreparingRebalance(_) => Err(ErrorCode::RebalanceInProgress),
@@ -50,7 +51,7 @@ impl ClassicGroup {
 }
 
 impl ClassicUpdate {
-    /// Decides a sync that [`ClassicGroup::check_sync`] let pass.
+    /// Handles a SyncGroup request that passed [`ClassicGroup::check_sync`].
     pub(super) fn sync(&mut self, request: SyncGroup, id: RequestId) {
         if self.group.phase == ClassicPhase::CompletingRebalance {
             let earlier = self.group.members.change(&request.member_id, |member| member.syncing.replace(id));
@@ -70,8 +71,8 @@ impl ClassicUpdate {
         }
     }
 
-    /// Stores what the leader assigned, and answers the members that wait for it. Members the leader forgot get
-    /// nothing.
+    /// Stores the leader's assignment, and responds to the members that are waiting for it. Members that the leader
+    /// omitted receive an empty assignment.
     fn assign(&mut self, mut assignments: BTreeMap<MemberId, Bytes>) {
         if let Some((moved, has_other_partitions)) = self.group.moves(&assignments) {
             self.notes.moved = Some(moved);
@@ -88,7 +89,7 @@ impl ClassicUpdate {
             let waits = |member: &mut ClassicMember| Some((member.syncing.take()?, member.assignment.clone()));
             let Some((parked, assignment)) = self.group.members.change(&member_id, waits).flatten() else { continue };
             self.answers.push((parked, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
-            // Its session may have run out unnoticed while it waited.
+            // The member's session timer may have fired without effect while it was waiting.
             self.set_session_timer(&member_id);
         }
     }

@@ -1,4 +1,4 @@
-//! Every request to a group shard, with the type of its answer.
+//! Every request to a group shard, with its response type.
 
 use super::consumer::messages::*;
 use super::requests::*;

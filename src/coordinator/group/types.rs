@@ -54,7 +54,7 @@ impl Group {
         }
     }
 
-    /// The number of the last rebalance.
+    /// The generation of a classic group, or the epoch of any other group.
     pub(super) fn generation(&self) -> i32 {
         match self {
             Group::Classic(group) => group.generation,
@@ -74,10 +74,10 @@ impl Group {
         }
     }
 
-    /// True if no rebalance goes on.
+    /// True if no rebalance is in progress.
     pub(super) fn is_settled(&self) -> bool {
         match self {
-            // Its state does not show a rebalance.
+            // The state of a share group does not reflect rebalances.
             Group::Share(group) => group.is_at_one_epoch(),
             _ => matches!(self.state(), GroupState::Stable | GroupState::Empty | GroupState::NotReady),
         }
@@ -94,7 +94,7 @@ impl Group {
     }
 
     /// Checks that the sender of a commit may commit offsets now. Returns the session timeout of the member whose
-    /// session the commit prolongs, if there is one.
+    /// session the commit extends, if there is one.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<Option<i32>, ErrorCode> {
         match self {
             Group::Classic(group) => group.check_commit(request),
@@ -125,13 +125,14 @@ impl Group {
         }
     }
 
-    /// When the group's offsets expire; `None`: not in its present state. `topics` are those the members consume.
+    /// Returns the expiry rule for the group's offsets, or `None` if they cannot expire in the current state. `topics`
+    /// are the topics that the members consume.
     pub(super) fn expiry<'a>(&self, topics: Option<&'a BTreeSet<TopicName>>) -> Option<Expiry<'a>> {
         match self {
             Group::Classic(group) => group.expiry(topics),
             // Counted from each commit, for topics that no member reads.
             Group::Consumer(_) | Group::Streams(_) => topics.map(|topics| Expiry::Subscribed { topics }),
-            // It has no offsets, and stays until it is deleted.
+            // A share group has no offsets, and exists until it is deleted.
             Group::Share(_) => None,
         }
     }
@@ -155,7 +156,7 @@ impl Group {
         }
     }
 
-    /// A group without members and records, as the first record of this type finds it.
+    /// Creates a group without members or records, to which the first record of this type is applied.
     pub(super) fn new(group_type: GroupType) -> Group {
         match group_type {
             GroupType::Classic => Group::Classic(ClassicGroup::new()),
@@ -165,7 +166,7 @@ impl Group {
         }
     }
 
-    /// Applies one record of a group whose coordinator assigns.
+    /// Applies one record of a consumer, share or streams group.
     pub(super) fn replay(&mut self, record: &GroupRecord) {
         match self {
             Group::Classic(_) => {}

@@ -1,11 +1,11 @@
-//! Collects the changes of one decision about a classic group: its next state, records, answers and timers (pure).
+//! Collects the changes of one decision about a classic group: its next state, records, responses and timers (pure).
 //!
-//! Invariants: an update changes its own copy of the group, which the shard adopts, or drops if the journal refuses the
-//! records. A change to what the journal keeps of the group pushes the record of it. A member that is removed while it
-//! waits for an answer gets one.
+//! Invariants: an update changes its own copy of the group, which the shard adopts, or drops if the journal rejects the
+//! records. Every change to the group's persisted state pushes a group record. A member that is removed while it is
+//! waiting for a response receives one.
 //!
-//! The rebalance itself is here: `Empty → PreparingRebalance → CompletingRebalance → Stable`, and back to
-//! `PreparingRebalance` from anywhere.
+//! This file also implements the rebalance: `Empty → PreparingRebalance → CompletingRebalance → Stable`, and back to
+//! `PreparingRebalance` from any phase.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(super) struct ClassicUpdate {
     pub(super) was: GroupState,
     pub(super) now: WallMillis,
     pub(super) limits: GroupLimits,
-    /// The group as it will be.
+    /// The group as it will be after the update.
     pub(super) group: ClassicGroup,
     pub(super) records: Vec<GroupRecord>,
     pub(super) answers: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
@@ -47,7 +47,7 @@ impl ClassicUpdate {
         ClassicUpdate { id, was, now, limits, group, records, answers: responses, timers, notes }
     }
 
-    /// Notes an event of a member that the group has, for the history of rebalances.
+    /// Records an event of a current member in the rebalance history.
     pub(super) fn note(&mut self, cause: RebalanceCause, member_id: &str, reason: Option<&Arc<str>>) {
         if let Some((trigger, read)) = self.group.trigger(cause, member_id, self.now) {
             self.notes.push(trigger, reason, read);
@@ -104,7 +104,7 @@ impl ClassicUpdate {
                 self.set_join_timer(delay_ms);
             }
             ClassicPhase::PreparingRebalance(_) => self.complete_join(),
-            // Set at load, for a group that is larger than the limit has become since.
+            // The timer was set at load time, because the group exceeds a size limit that has since been lowered.
             ClassicPhase::Stable if self.group.members.len() > self.limits.max_size => {
                 self.notes.push(RebalanceTrigger::new(RebalanceCause::TooLarge, self.now), None, Vec::new());
                 self.prepare_rebalance();
@@ -113,8 +113,8 @@ impl ClassicUpdate {
         }
     }
 
-    /// Ends the join phase: the members that joined are the next generation. Static members that did not join stay
-    /// until their session ends.
+    /// Ends the join phase: the members that joined form the next generation. Static members that did not join remain
+    /// until their session expires.
     fn complete_join(&mut self) {
         self.timers.push(TimerChange::Cancel(GroupTimer::Join(self.id.clone())));
         let is_missing = |member: &ClassicMember| member.joining.is_none() && member.instance_id.is_none();
@@ -126,7 +126,7 @@ impl ClassicUpdate {
         }
         let has_leader = self.elect_leader();
         if !has_leader && !self.group.members.is_empty() {
-            // Only static members are left and none of them came. Wait until they do or their sessions end.
+            // Only static members are left, and none of them has rejoined. Wait until they do or their sessions expire.
             self.group.phase = ClassicPhase::PreparingRebalance(None);
             self.set_join_timer(self.group.rebalance_timeout_ms());
             return;
@@ -135,7 +135,7 @@ impl ClassicUpdate {
         if has_leader { self.complete_rebalance() } else { self.become_empty() }
     }
 
-    /// Makes sure that the leader has joined. False if no member has.
+    /// Ensures that the leader is a member that has joined. Returns false if no member has joined.
     fn elect_leader(&mut self) -> bool {
         let group = &mut self.group;
         let has_joined = |id: &MemberId| group.members.get(id).is_some_and(|member| member.joining.is_some());
@@ -171,7 +171,7 @@ impl ClassicUpdate {
         self.timers.push(TimerChange::Set(GroupTimer::PendingSync(self.id.clone()), deadline));
     }
 
-    /// The last member has gone; the generation without members is a fact like any other.
+    /// Handles the departure of the last member. The empty generation is recorded like any other.
     fn become_empty(&mut self) {
         self.group.protocol = None;
         self.group.leader = None;
@@ -179,7 +179,7 @@ impl ClassicUpdate {
         self.push_group_record();
     }
 
-    /// Drops the assignment that is being made; members that wait for it have to rejoin.
+    /// Drops the assignment in progress. Members that are waiting for it have to rejoin.
     fn abandon_assignment(&mut self) {
         self.notes.has_lost_assignment = true;
         let member_ids: Vec<MemberId> = self.group.members.ids().cloned().collect();
@@ -195,8 +195,8 @@ impl ClassicUpdate {
         }
     }
 
-    /// Takes a member out. Whatever it has parked is answered with `UnknownMemberId`, so that a client that is alive
-    /// after all joins anew.
+    /// Removes a member. Its parked requests fail with `UnknownMemberId`, so that the client rejoins if it is still
+    /// alive.
     pub(super) fn remove_member(&mut self, member_id: &str) {
         let group = &mut self.group;
         let Some((member_id, member)) = group.members.remove(member_id) else { return };
@@ -216,14 +216,14 @@ impl ClassicUpdate {
         self.timers.push(TimerChange::Cancel(GroupTimer::Session(self.id.clone(), member_id)));
     }
 
-    /// Forgets an id that was given out; false if it was not.
+    /// Removes a pending member id. Returns false if the id was not pending.
     pub(super) fn remove_pending(&mut self, member_id: &str) -> bool {
         let Some(member_id) = self.group.pending.remove(member_id) else { return false };
         self.timers.push(TimerChange::Cancel(GroupTimer::PendingMember(self.id.clone(), member_id)));
         true
     }
 
-    /// The answer to a member of the current generation; the leader's lists all members.
+    /// The JoinGroup response for a member of the current generation. The leader's response lists all members.
     pub(super) fn joined(&self, member_id: &MemberId) -> Joined {
         let group = &self.group;
         Joined {
@@ -237,13 +237,13 @@ impl ClassicUpdate {
         }
     }
 
-    /// Answers a join with a refusal.
+    /// Responds to a join with an error.
     pub(super) fn refuse_join(&mut self, id: RequestId, code: ErrorCode, member_id: &str) {
         let refused = JoinRefused { code, member_id: Arc::from(member_id) };
         self.answers.push((id, Ok(GroupResponse::JoinGroup(Err(refused)))));
     }
 
-    /// Starts the member's session anew.
+    /// Restarts the member's session timer.
     pub(super) fn set_session_timer(&mut self, member_id: &MemberId) {
         let Some(member) = self.group.members.get(member_id) else { return };
         let deadline = after(self.now, member.session_timeout_ms);
@@ -256,13 +256,13 @@ impl ClassicUpdate {
         self.timers.push(TimerChange::Set(timer, after(self.now, delay_ms)));
     }
 
-    /// The phase begins now.
+    /// Enters a phase, and records the current time as its start.
     pub(super) fn enter(&mut self, phase: ClassicPhase) {
         self.group.phase = phase;
         self.group.since_ms = Some(self.now);
     }
 
-    /// Puts the group as it now is into the journal.
+    /// Adds a journal record with the group's current state.
     pub(super) fn push_group_record(&mut self) {
         self.records.push(GroupRecord::ClassicGroup(self.id.clone(), Some(self.group.to_value())));
     }

@@ -1,16 +1,16 @@
-//! Characters and classes of them as RE2/J reads them, written for the regex crate. Pure.
+//! Parses characters and character classes as RE2/J does, and translates them for the regex crate. Pure.
 //!
-//! Invariant: a class is written in brackets and a character by its number, so nothing that a client sent can mean
-//! something else there.
+//! Invariant: a class is emitted in brackets and a character as its code point, so no client input can take on a
+//! different meaning in the regex crate.
 
 use super::PatternRefusal;
 
 const BAD_ESCAPE: PatternRefusal = "invalid escape sequence";
 const BAD_CLASS: PatternRefusal = "invalid character class range";
-/// The class without a character.
+/// A class that matches no character.
 const NOTHING: &str = "[a&&b]";
 
-/// The names in `[[:alpha:]]`. The regex crate has the same.
+/// The class names in `[[:alpha:]]`. The regex crate supports the same names.
 const POSIX: &str = "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
 /// The names in `\p{Lu}` and `\p{Greek}` that RE2/J has, and that mean the same to the regex crate.
 const CATEGORIES: &str =
@@ -24,11 +24,11 @@ const SCRIPTS: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopo
     Osmanya Phags_Pa Phoenician Rejang Runic Samaritan Saurashtra Shavian Sinhala Sundanese Syloti_Nagri Syriac \
     Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic Vai Yi";
 
-/// Takes classes and characters from the front of a text.
+/// Consumes classes and characters from the start of a text.
 pub(super) struct ClassReader<'r, 'a>(pub &'r mut &'a str);
 
 impl ClassReader<'_, '_> {
-    /// Takes what follows `[`, with its `]`.
+    /// Consumes the rest of a bracketed class after its opening bracket, including the closing bracket.
     pub fn bracketed(&mut self) -> Result<String, PatternRefusal> {
         let mut class = String::from(if take(self.0, "^") { "[^" } else { "[" });
         // The first member may be `]` itself.
@@ -65,7 +65,7 @@ impl ClassReader<'_, '_> {
         }
     }
 
-    /// Takes what follows a backslash, if that is a class.
+    /// Consumes what follows a backslash, if it is a class.
     pub fn escaped_class(&mut self) -> Result<Option<String>, PatternRefusal> {
         let mut rest = *self.0;
         let Some(letter) = next(&mut rest) else { return Ok(None) };
@@ -81,10 +81,10 @@ impl ClassReader<'_, '_> {
         Ok(Some(format!("[{negation}{members}]")))
     }
 
-    /// Takes what follows a backslash as one character.
+    /// Consumes what follows a backslash as one character.
     pub fn escaped_character(&mut self) -> Result<u32, PatternRefusal> {
         let octal_digits = self.0.bytes().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
-        // A single digit would refer to a group.
+        // A single digit would be a backreference.
         if octal_digits > 1 || self.0.starts_with('0') {
             return self.number(octal_digits, 8);
         }
@@ -114,7 +114,7 @@ impl ClassReader<'_, '_> {
     }
 }
 
-/// Takes what follows `\p`: the members of the class, and whether its name began with `^`.
+/// Consumes what follows `\p`. Returns the members of the class, and whether its name began with `^`.
 fn unicode_class(rest: &mut &str) -> Option<(String, bool)> {
     let (mut name, behind) = match rest.strip_prefix('{') {
         Some(braced) => braced.split_once('}')?,
@@ -124,9 +124,9 @@ fn unicode_class(rest: &mut &str) -> Option<(String, bool)> {
     let is_turned = take(&mut name, "^");
     let members = match name {
         "Any" => r"\x00-\x{10ffff}".to_owned(),
-        // Without the characters that are not assigned.
+        // Excludes unassigned code points.
         "C" => r"\p{Cc}\p{Cf}\p{Co}".to_owned(),
-        // Surrogates, which no text in UTF-8 has.
+        // Surrogates, which cannot occur in UTF-8 text.
         "Cs" => NOTHING.to_owned(),
         "Unknown" => r"\p{Cn}\p{Co}".to_owned(),
         _ if lists(CATEGORIES, name) => format!(r"\p{{gc={name}}}"),
@@ -140,7 +140,8 @@ fn lists(names: &str, name: &str) -> bool {
     names.split(' ').any(|known| known == name)
 }
 
-/// The characters from `first` to `last`, without surrogates: an atom if there is one at most, else part of a class.
+/// Formats the characters from `first` to `last`, excluding surrogates. The result is an atom if there is at most one
+/// character, and otherwise a range for use inside a class.
 pub(super) fn spelled(first: u32, last: u32) -> String {
     let first = char::from_u32(first).unwrap_or('\u{e000}');
     let last = char::from_u32(last).unwrap_or('\u{d7ff}');
@@ -152,14 +153,14 @@ pub(super) fn spelled(first: u32, last: u32) -> String {
     }
 }
 
-/// Takes the first character.
+/// Consumes the first character.
 pub(super) fn next(rest: &mut &str) -> Option<char> {
     let first = rest.chars().next()?;
     *rest = &rest[first.len_utf8()..];
     Some(first)
 }
 
-/// Takes `prefix` if the text begins with it.
+/// Consumes `prefix` if the text begins with it.
 pub(super) fn take(rest: &mut &str, prefix: &str) -> bool {
     rest.strip_prefix(prefix).map(|behind| *rest = behind).is_some()
 }

@@ -1,12 +1,13 @@
-//! The regular expressions that clients send: Kafka reads them with RE2/J, and matches whole names. Pure.
+//! The regular expressions that clients send. Kafka parses them with RE2/J, and matches them against whole names. Pure.
 //!
-//! The regex crate has another syntax (`\w` is Unicode there, `[a&&b]` an intersection, `\Q` unknown). So it never sees
-//! what a client wrote: `syntax` and `classes` read that as RE2/J does, and spell it out in a form without doubt.
+//! The regex crate has a different syntax (`\w` is Unicode there, `[a&&b]` is an intersection, and `\Q` is unknown). It
+//! therefore never sees the client's text: `syntax` and `classes` parse that text as RE2/J does, and translate it into
+//! an unambiguous form.
 //!
-//! Invariants: what RE2/J refuses is refused, with the reason that clients get from Kafka. What it accepts means the
-//! same, unless it is too large: nested more than about 60 deep, or more than `COMPILED_BYTES_MAX` compiled, as
-//! `(a{1000}){1000}` is. The tables of `\p` are today's: those of RE2/J are older, and its `(?i)\p{Ll}` lacks most
-//! capitals.
+//! Invariants: whatever RE2/J rejects is rejected, with the same reason that clients get from Kafka. Whatever it
+//! accepts has the same meaning here, unless it is too large: nested more than about 60 levels deep, or larger than
+//! `COMPILED_BYTES_MAX` when compiled, such as `(a{1000}){1000}`. The `\p` classes use current Unicode tables; those of
+//! RE2/J are older, and its `(?i)\p{Ll}` lacks most capital letters.
 
 mod classes;
 mod syntax;
@@ -15,10 +16,10 @@ use regex::{Regex, RegexBuilder};
 
 use super::message::STRING_BYTES_MAX;
 
-/// Most memory of one compiled expression.
+/// The maximum memory for one compiled expression.
 const COMPILED_BYTES_MAX: usize = 10 << 20;
 
-/// Why a text is no expression.
+/// The reason why a text is not a valid regular expression.
 pub type PatternRefusal = &'static str;
 
 const TOO_LARGE: PatternRefusal = "expression too large";
@@ -30,7 +31,7 @@ pub struct NamePattern(Regex);
 /// The characters that names consist of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Alphabet {
-    /// As those of topics. Classes take far less memory then.
+    /// ASCII only, as in topic names. Character classes then use far less memory.
     Ascii,
     Unicode,
 }
@@ -41,7 +42,7 @@ impl NamePattern {
             return Err(TOO_LARGE);
         }
         let whole = format!(r"\A(?:{})\z", syntax::translate(text, alphabet)?);
-        // What was translated is well-formed, so only a limit can refuse it.
+        // The translated expression is well-formed, so only a limit can cause an error.
         RegexBuilder::new(&whole).size_limit(COMPILED_BYTES_MAX).build().map(NamePattern).map_err(|_| TOO_LARGE)
     }
 

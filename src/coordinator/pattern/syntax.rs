@@ -1,7 +1,7 @@
-//! Reads an expression of RE2/J from left to right, and writes it for the regex crate. Pure.
+//! Parses an RE2/J expression from left to right, and translates it for the regex crate. Pure.
 //!
-//! Invariants: nothing recurses. Every operand is written as one atom that carries its own flags, so a repetition is
-//! just appended to it.
+//! Invariants: there is no recursion. Every operand is emitted as one atom that carries its own flags, so a repetition
+//! can simply be appended to it.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ const MISSING_PARENTHESIS: PatternRefusal = "missing closing )";
 const BAD_NAME: PatternRefusal = "invalid named capture";
 const BAD_FLAGS: PatternRefusal = "invalid or unsupported Perl syntax";
 const REPEATS_MAX: u32 = 1000;
-/// Classes such as `\pL` in an expression over all of Unicode; each takes kilobytes before any limit sees it.
+/// The maximum number of classes such as `\pL` in an expression over all of Unicode. Each takes kilobytes of memory
+/// before any other limit applies.
 const UNICODE_CLASSES_MAX: usize = 1000;
 
 /// The expression in the syntax of the regex crate.
@@ -28,7 +29,7 @@ pub(super) fn translate(text: &str, alphabet: Alphabet) -> Result<String, Patter
     };
     let mut follows_repetition = false;
     while !translation.rest.is_empty() {
-        // A brace that begins no count is a literal, but RE2/J lets no repetition follow it either.
+        // A brace that does not start a repeat count is a literal, but RE2/J still allows no repetition after it.
         let is_repetition = translation.rest.starts_with(['*', '+', '?', '{']);
         match repetition(&mut translation.rest)? {
             Some(_) if follows_repetition => return Err("invalid nested repetition operator"),
@@ -59,16 +60,16 @@ struct Translation<'a> {
     alphabet: Alphabet,
     out: String,
     flags: PatternFlags,
-    /// Those that hold again behind each open group.
+    /// The flags to restore when each open group is closed.
     outer_flags: Vec<PatternFlags>,
-    /// Of the groups so far.
+    /// The names of the capture groups seen so far.
     names: BTreeSet<&'a str>,
     /// There is something that a repetition could apply to.
     has_operand: bool,
 }
 
 impl Translation<'_> {
-    /// Takes whatever is next, which is no repetition.
+    /// Consumes the next item, which is not a repetition.
     fn item(&mut self) -> Result<(), PatternRefusal> {
         match next(&mut self.rest).unwrap_or_default() {
             '(' if take(&mut self.rest, "?P<") || take(&mut self.rest, "?<") => self.named_group()?,
@@ -95,7 +96,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// Takes what follows a backslash.
+    /// Consumes what follows a backslash.
     fn escaped(&mut self) -> Result<(), PatternRefusal> {
         let assertions = [("A", r"\A"), ("z", r"\z"), ("b", r"(?-u:\b)"), ("B", r"(?-u:\B)")];
         if let Some((_, assertion)) = assertions.iter().find(|(letter, _)| take(&mut self.rest, letter)) {
@@ -126,7 +127,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// Takes the rest of `(?i-s)`, or of `(?i-s:`, which opens a group.
+    /// Consumes the rest of `(?i-s)`, or of `(?i-s:`, which opens a group.
     fn change_flags(&mut self) -> Result<(), PatternRefusal> {
         let end = self.rest.find([':', ')']).ok_or(BAD_FLAGS)?;
         let (set, cleared) = match self.rest[..end].split_once('-') {
@@ -142,7 +143,7 @@ impl Translation<'_> {
                 'i' => self.flags.ignores_case = value,
                 'm' => self.flags.has_lines = value,
                 's' => self.flags.dot_takes_line_feed = value,
-                // Greed decides how a name matches, not whether.
+                // Greediness affects how a name matches, but not whether it matches.
                 'U' => {}
                 _ => return Err(BAD_FLAGS),
             }
@@ -173,7 +174,7 @@ impl Translation<'_> {
     }
 }
 
-/// Takes a repetition, if one is next: how often at least and at most.
+/// Consumes a repetition operator, if one is next, and returns its minimum and maximum counts.
 fn repetition(rest: &mut &str) -> Result<Option<(u32, Option<u32>)>, PatternRefusal> {
     let signs = [("*", (0, None)), ("+", (1, None)), ("?", (0, Some(1)))];
     let signed = signs.into_iter().find_map(|(sign, counts)| take(rest, sign).then_some(counts));
@@ -185,7 +186,7 @@ fn repetition(rest: &mut &str) -> Result<Option<(u32, Option<u32>)>, PatternRefu
     Ok(Some((least, most)))
 }
 
-/// Takes `{2}`, `{2,}` or `{2,5}`; nothing of anything else.
+/// Consumes `{2}`, `{2,}` or `{2,5}`. Any other input is left untouched.
 fn counts(rest: &mut &str) -> Option<(u32, Option<u32>)> {
     let inside = rest.strip_prefix('{')?;
     let (inside, behind) = inside.split_at(inside.find(|c: char| !c.is_ascii_digit() && c != ',')?);

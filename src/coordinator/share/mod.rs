@@ -2,17 +2,18 @@
 //! share partitions (KIP-932).
 //!
 //! ```text
-//!  requests   requests and answers
+//!  requests   requests and responses
 //!  state      the state of one share partition, and how updates are merged into it
 //!  record     the records of the journal
 //! ```
 //!
-//! The leader of a partition reads the state when a share group begins to fetch, and writes what changes. The group
-//! coordinator sets it anew and deletes it. A snapshot holds everything about a share partition, the updates after it
-//! what has changed; so the journal is not compacted, but pruned before the oldest snapshot that counts.
+//! The leader of a partition reads the state when a share group starts fetching, and writes the changes. The group
+//! coordinator initializes and deletes the state. A snapshot holds the full state of a share partition, and the updates
+//! after it hold only changes. The journal is therefore not compacted, but pruned up to the oldest snapshot that is
+//! still needed.
 //!
-//! Invariants: writes of a fenced leader, or with an older state epoch, change nothing. A state epoch comes only from
-//! the group coordinator, a leader epoch only from a read.
+//! Invariants: writes from a fenced leader, or with an older state epoch, change nothing. A state epoch comes only from
+//! the group coordinator, and a leader epoch only from a read.
 
 mod record;
 mod requests;
@@ -33,11 +34,12 @@ use ottla_base::ids::{Offset, ProducerId};
 use ottla_config::Config;
 use ottla_records::Codec;
 
-/// Tombstones in one batch.
+/// The maximum number of tombstones in one batch.
 const DELETED_MAX: usize = 1000;
-/// Batches of delivery state in the snapshots of one sweep; a record of the journal has about 20 bytes for each.
+/// The maximum number of delivery state batches in the snapshots of one sweep. Each takes about 20 bytes in a journal
+/// record.
 const SWEPT_BATCHES_MAX: usize = 10_000;
-/// How soon a sweep continues that had too much to do.
+/// The delay before an unfinished sweep continues.
 const NEXT_SWEEP_MS: i64 = 100;
 
 /// The share partitions that belong to one partition of `__share_group_state`.
@@ -51,15 +53,15 @@ pub struct ShareStateShard {
 /// A timer of a shard.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ShareStateTimer {
-    /// Time to write new snapshots of share partitions that have not changed for long, so that the journal before them
-    /// can be pruned.
+    /// Time to write new snapshots of share partitions that have not changed for a long time, so that the journal
+    /// before them can be pruned.
     Sweep,
 }
 
 type ShareStateDecision = Decision<ShareStateShard>;
 
 impl ShareStateShard {
-    /// The memory that the shard takes, with a few ranges in flight for each share partition.
+    /// The memory used by the shard, assuming a few in-flight ranges for each share partition.
     pub(crate) fn bytes(&self) -> usize {
         self.states.len() * (2 * size_of::<(SharePartitionKey, ShareState)>() + 128)
     }
@@ -121,7 +123,7 @@ impl ShareStateShard {
         Ok((vec![next_record(context, key, state, update)], ShareStateResponse::WriteShareState(())))
     }
 
-    /// The state of a share partition for a leader that is not fenced.
+    /// Returns the state of a share partition, after checking that the leader is not fenced.
     fn known(
         &self,
         context: &DecisionContext<'_>,
@@ -158,13 +160,13 @@ impl ShareStateShard {
         Ok((records, ShareStateResponse::DeleteTopicShareState(gone.next().is_some())))
     }
 
-    /// The offset of the oldest snapshot that counts.
+    /// The offset of the oldest snapshot that is still needed.
     fn first_needed(&self) -> Offset {
         self.states.values().map(|state| state.snapshot_at).min().unwrap_or(self.end)
     }
 
-    /// Writes new snapshots of share partitions that have not changed for long, if others have: once all are cold,
-    /// nothing is gained.
+    /// Writes new snapshots of share partitions that have not changed for a long time, but only if others have changed:
+    /// once all are cold, new snapshots gain nothing.
     fn sweep(&self, context: &DecisionContext<'_>) -> ShareStateDecision {
         let interval_ms = i64::from(context.config.broker().share_coordinator_cold_partition_snapshot_interval_ms);
         let next = |in_ms: i64| vec![TimerChange::Set(ShareStateTimer::Sweep, context.now.saturating_add(in_ms))];
@@ -190,10 +192,10 @@ impl ShareStateShard {
     }
 }
 
-/// What a request leads to: records and its answer, or the error.
+/// The result of a request: the records to append and the response, or an error.
 type Outcome = Result<(Vec<ShareStateRecord>, ShareStateResponse), ErrorCode>;
 
-/// The record of a change: an update, and a snapshot of everything after `snapshot.update.records.per.snapshot`.
+/// Returns the record for a change: an update, or a full snapshot after `snapshot.update.records.per.snapshot` updates.
 fn next_record(
     context: &DecisionContext<'_>,
     key: SharePartitionKey,
@@ -253,7 +255,7 @@ impl Shard for ShareStateShard {
                 self.states.insert(key, ShareState::restore(snapshot, offset, fence));
             }
             ShareStateRecord::Snapshot(key, None) => _ = self.states.remove(&key),
-            // Without its snapshot, which was pruned, an update belongs to what was deleted or replaced since.
+            // An update whose snapshot was pruned belongs to state that has since been deleted or replaced.
             ShareStateRecord::Update(key, Some(update)) => {
                 self.states.entry(key).and_modify(|state| state.apply(&update));
             }

@@ -13,10 +13,10 @@ use ottla_base::delivery::DeliveryBatch;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicIdPartition, WallMillis};
 
 record_types! {
-    /// One fact about a share partition. A snapshot without a value is a tombstone.
+    /// One record about a share partition. A snapshot without a value is a tombstone.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub enum ShareStateRecord {
-        /// All there is to know (`ShareSnapshotKey`, `ShareSnapshotValue`).
+        /// The full state (`ShareSnapshotKey`, `ShareSnapshotValue`).
         0 => Snapshot(SharePartitionKey, ShareSnapshot);
         /// What has changed since the snapshot (`ShareUpdateKey`, `ShareUpdateValue`).
         1 => Update(SharePartitionKey, ShareUpdate);
@@ -24,7 +24,7 @@ record_types! {
 }
 
 structure! {
-    /// A partition as one share group sees it.
+    /// Identifies a share partition: a topic partition as consumed by one share group.
     #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
     pub struct SharePartitionKey {
         pub group: Arc<str>;
@@ -37,18 +37,18 @@ structure! {
     /// The whole state of a share partition.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ShareSnapshot {
-        /// Goes up by one with each snapshot.
+        /// Incremented with each snapshot.
         pub snapshot_epoch: i32;
-        /// Goes up when the group coordinator sets the state anew.
+        /// Increases when the group coordinator reinitializes the state.
         pub state_epoch: i32;
-        /// The epoch of the leader that has read the state last.
+        /// The epoch of the leader that last read the state.
         pub leader_epoch: LeaderEpoch;
         /// The first record whose delivery is not complete; -1 until the leader knows where the group begins.
         pub start: Offset;
         pub created_ms: WallMillis;
         pub written_ms: WallMillis;
         pub batches: Vec<DeliveryBatch>;
-        /// Records behind the start whose delivery is complete; -1 if unknown.
+        /// The number of records from the start offset on whose delivery is complete; -1 if unknown.
         pub complete_count: i32 = -1, in 0.., tag 0;
     }
 }
@@ -57,12 +57,12 @@ structure! {
     /// A change of a share partition's state.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ShareUpdate {
-        /// That of the snapshot before.
+        /// The epoch of the preceding snapshot.
         pub snapshot_epoch: i32;
         pub leader_epoch: LeaderEpoch;
-        /// -1 if it stays.
+        /// The new start offset; -1 if it is unchanged.
         pub start: Offset;
-        /// Only those that have changed.
+        /// Only the batches that have changed.
         pub batches: Vec<DeliveryBatch>;
         pub complete_count: i32 = -1, in 0.., tag 0;
     }
@@ -100,7 +100,7 @@ impl SharePartitionKey {
         TopicIdPartition { topic: self.topic, partition: self.partition }
     }
 
-    /// Reads the text by which clients look for the coordinator. The id of a group may contain colons.
+    /// Parses the key with which clients look up the coordinator. The group id may contain colons.
     pub fn parse(text: &str) -> Option<SharePartitionKey> {
         let mut parts = text.rsplitn(3, ':');
         let partition = parts.next()?.parse::<PartitionIndex>().ok().filter(|partition| *partition >= 0)?;
@@ -110,7 +110,7 @@ impl SharePartitionKey {
     }
 }
 
-/// The text that decides which partition of `__share_group_state` has the key.
+/// Formats the string that determines which partition of `__share_group_state` owns the key.
 impl fmt::Display for SharePartitionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}:{}", self.group, self.topic, self.partition)

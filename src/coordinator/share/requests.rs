@@ -1,4 +1,4 @@
-//! The requests to the share partitions of one shard and their answers, without anything of the wire protocol.
+//! The requests and responses for the share partitions of one shard, independent of the wire protocol.
 
 use super::record::SharePartitionKey;
 use crate::requests::typed_requests;
@@ -16,24 +16,24 @@ typed_requests! {
     FirstNeededOffset -> Offset;
 }
 
-/// Sets the state of a share partition anew, for the group coordinator: nothing is delivered.
+/// Initializes or resets the state of a share partition, with no records delivered. Sent by the group coordinator.
 #[derive(Clone, Debug)]
 pub struct InitializeShareState {
     pub key: SharePartitionKey,
-    /// Fences what was written with a lower one.
+    /// Fences writes with a lower state epoch.
     pub state_epoch: i32,
-    /// The first record to deliver; -1 to begin where `share.auto.offset.reset` says.
+    /// The first record to deliver; -1 defers to `share.auto.offset.reset`.
     pub start: Offset,
 }
 
-/// Reads the state for the new leader of the partition, and fences the leaders before it.
+/// Reads the state for the new leader of the partition, and fences earlier leaders.
 #[derive(Clone, Debug)]
 pub struct ReadShareState {
     pub key: SharePartitionKey,
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Adds to the state what has changed at the leader of the partition.
+/// Merges the partition leader's changes into the state.
 #[derive(Clone, Debug)]
 pub struct WriteShareState {
     pub key: SharePartitionKey,
@@ -41,28 +41,28 @@ pub struct WriteShareState {
     pub leader_epoch: LeaderEpoch,
     /// The first record whose delivery is not complete.
     pub start: Offset,
-    /// Records behind the start whose delivery is complete; -1 if unknown.
+    /// The number of records from the start offset on whose delivery is complete; -1 if unknown.
     pub complete_count: i32,
     pub batches: Vec<DeliveryBatch>,
 }
 
-/// Asks how far the delivery has come.
+/// Requests a summary of the delivery progress.
 #[derive(Clone, Debug)]
 pub struct SummarizeShareState {
     pub key: SharePartitionKey,
 }
 
-/// Forgets a share partition; no error if it is not known.
+/// Deletes the state of a share partition. An unknown share partition is not an error.
 #[derive(Clone, Debug)]
 pub struct DeleteShareState {
     pub key: SharePartitionKey,
 }
 
-/// Forgets the share partitions of deleted topics, as many as one batch takes. The answer is true if there are more.
+/// Deletes the share partitions of deleted topics, as many as fit in one batch. The response is true if more remain.
 #[derive(Clone, Debug)]
 pub struct DeleteTopicShareState(pub Vec<TopicId>);
 
-/// Asks for the first offset of the journal that a load needs.
+/// Requests the first journal offset that is needed to load the shard.
 #[derive(Clone, Debug)]
 pub struct FirstNeededOffset;
 
@@ -74,7 +74,7 @@ pub struct StoredShareState {
     pub batches: Vec<DeliveryBatch>,
 }
 
-/// How far the delivery to a share group has come. Everything is -1 or 0 for a share partition that is not known.
+/// The delivery progress of a share partition. All fields are -1 or 0 for an unknown share partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShareStateSummary {
     pub state_epoch: i32,

@@ -1,13 +1,13 @@
-//! The lines of the scripts in `scripts/`. A share partition is written as `group/partition`; there is one topic, with
-//! two partitions. A batch is written as `first-last:state*deliveries`.
+//! The commands of the test scripts in `scripts/`. A share partition is written as `group/partition`; there is one
+//! topic, with two partitions. A batch is written as `first-last:state*deliveries`.
 //!
 //! | line | meaning |
 //! |---|---|
-//! | `initialize g/0 epoch=1 start=5` | the group coordinator sets the state anew |
+//! | `initialize g/0 epoch=1 start=5` | the group coordinator initializes the state |
 //! | `read g/0 leader=3` | the leader with this epoch reads |
-//! | `write g/0 epoch=1 leader=3 start=5 complete=2 5-6:acknowledged*1` | it writes |
+//! | `write g/0 epoch=1 leader=3 start=5 complete=2 5-6:acknowledged*1` | the leader writes |
 //! | `summarize g/0` · `delete g/0` · `topic-deleted` · `first-needed` | |
-//! | `updates 2` | another value of `snapshot.update.records.per.snapshot` |
+//! | `updates 2` | sets `snapshot.update.records.per.snapshot` |
 //! | `tick 5m` | time passes, timers fire |
 
 use super::*;

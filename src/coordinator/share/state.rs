@@ -1,37 +1,38 @@
 //! The state of one share partition, and how an update changes it. Pure.
 //!
-//! Invariant: updates with the same state epoch may come in any order, and again, and lead to the same state: the start
-//! only grows, and of two states of a record the one after more deliveries holds, then the later one.
+//! Invariant: updates with the same state epoch lead to the same state, even if they are reordered or repeated. The
+//! start offset only increases. Of two states for a record, the one with the higher delivery count wins, and then the
+//! later delivery state.
 
 use super::record::{ShareSnapshot, ShareUpdate};
 use ottla_base::delivery::{DeliveryBatch, DeliveryState};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::spans::Spans;
 
-/// What is known of a share partition.
+/// The stored state of a share partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareState {
     pub snapshot_epoch: i32,
     pub state_epoch: i32,
     pub leader_epoch: LeaderEpoch,
-    /// The highest leader epoch so far; leaders before it are fenced.
+    /// The highest leader epoch so far. Leaders with a lower epoch are fenced.
     pub fence: LeaderEpoch,
     pub start: Offset,
-    /// Records behind the start whose delivery is complete; -1 if unknown.
+    /// The number of records from the start offset on whose delivery is complete; -1 if unknown.
     pub complete_count: i32,
     created_ms: WallMillis,
     /// When the last snapshot was written.
     pub written_ms: WallMillis,
     /// The offset of the last snapshot in the journal.
     pub snapshot_at: Offset,
-    /// Updates since then.
+    /// The number of updates since the last snapshot.
     pub updates: i32,
-    /// Deliveries and state of records that were delivered.
+    /// The delivery count and delivery state of the records that were delivered.
     batches: Spans<(i16, DeliveryState)>,
 }
 
 impl ShareState {
-    /// The state in a snapshot. `fence` is that of the state before.
+    /// Restores the state from a snapshot. `fence` is the fencing epoch of the previous state.
     pub fn restore(snapshot: ShareSnapshot, at: Offset, fence: Option<LeaderEpoch>) -> ShareState {
         let mut state = ShareState {
             snapshot_epoch: snapshot.snapshot_epoch,
@@ -67,7 +68,7 @@ impl ShareState {
     pub fn apply(&mut self, update: &ShareUpdate) {
         self.leader_epoch = update.leader_epoch;
         self.fence = self.fence.max(update.leader_epoch);
-        // A write that was overtaken counts from an earlier start.
+        // The count in a write that was overtaken is relative to an earlier start offset.
         self.complete_count = match update.start.cmp(&self.start) {
             std::cmp::Ordering::Greater => update.complete_count,
             std::cmp::Ordering::Equal => self.complete_count.max(update.complete_count),

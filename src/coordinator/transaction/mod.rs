@@ -2,20 +2,20 @@
 //! ids.
 //!
 //! ```text
-//!  requests     requests and answers
+//!  requests     requests and responses
 //!  transitions  how the state of one transactional id changes
-//!  sweeps       what happens to transactions that take too long, and to ids in disuse
+//!  sweeps       aborts timed-out transactions, and expires unused ids
 //!  record       the records of the journal
 //! ```
 //!
-//! A transaction ends in two steps. The decision about its outcome is a record with the partitions it has written to;
-//! once that is committed, the producer has its answer, and the task that asked with [`NextPrepared`] writes a marker
-//! to each partition. Then it reports the transaction as complete. Until then the transactional id takes no other
-//! request; those that add partitions wait for a moment.
+//! A transaction ends in two steps. First, its outcome is written in a record, together with the partitions that it
+//! wrote to. Once that record is committed, the producer receives its response, and the task that sent [`NextPrepared`]
+//! writes a marker to each partition. That task then reports the transaction as complete. Until then, the transactional
+//! id accepts no other request, although requests that add partitions wait briefly.
 //!
-//! Invariants: hard state is the last record of each id. Soft state (who waits, and which transactions were handed out)
-//! is lost with leadership: the next leader hands out every prepared transaction anew, so markers may be repeated.
-//! While a [`NextPrepared`] waits, nothing is left to be handed out.
+//! Invariants: hard state is the last record of each id. Soft state (the waiting requests, and which transactions were
+//! handed out for marker writing) is lost with leadership. The next leader hands out every prepared transaction again,
+//! so markers may be repeated. While a [`NextPrepared`] is waiting, nothing is left to hand out.
 
 pub mod record;
 mod requests;
@@ -39,9 +39,10 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity};
 use ottla_image::restored_producers::is_restored_producer;
 
-/// Requests that wait for one transaction to be complete; more are sent away at once.
+/// The maximum number of requests that wait for one transaction to complete. Further requests are rejected at once.
 const WAITING_MAX: usize = 100;
-/// Partitions in a request that may wait. They are added in the batch that completes the transaction before.
+/// The maximum number of partitions in a waiting request. They are added in the batch that completes the previous
+/// transaction.
 const WAITING_PARTITIONS_MAX: usize = 1000;
 
 /// The transactional ids that belong to one partition of `__transaction_state`.
@@ -50,19 +51,19 @@ pub struct TransactionShard {
     ids: BTreeMap<TransactionalId, IdEntry>,
     /// Prepared transactions that were not handed out yet.
     unsent: BTreeSet<TransactionalId>,
-    /// The [`NextPrepared`] that waits.
+    /// The [`NextPrepared`] request that is waiting.
     asking: Option<RequestId>,
     /// The sum of the lengths of the keys of `ids`.
     name_bytes: usize,
 }
 
-/// The memory that a transactional id takes besides its name, with its map entry and its timer.
+/// The memory used by a transactional id, including its map entry and its timer but excluding its name.
 pub const TRANSACTIONAL_ID_BYTES: usize = 2 * size_of::<IdEntry>() + 128;
 
 /// A transactional id of the shard.
 struct IdEntry {
     value: TransactionValue,
-    /// The epoch that the latest request or abort has raised: its producer may not have heard of the new one.
+    /// The epoch before the bump by the latest request or abort. Its producer may not have received the new epoch.
     raised_epoch: Option<i16>,
     /// Requests that wait until the transaction is complete.
     waiting: Vec<(RequestId, AddPartitions)>,
@@ -78,7 +79,7 @@ pub enum SoftTransactionChange {
 }
 
 impl TransactionShard {
-    /// The memory that the shard takes.
+    /// The memory used by the shard.
     pub(crate) fn bytes(&self) -> usize {
         self.ids.len() * TRANSACTIONAL_ID_BYTES + self.name_bytes
     }
@@ -91,7 +92,7 @@ impl TransactionShard {
             return Decision::refuse(id, ErrorCode::InvalidTransactionTimeout);
         }
         let timeout_ms = request.timeout_ms.unwrap_or(i32::MAX);
-        // A record could not hold the name. Kafka does not even parse such a request.
+        // The name would not fit in a record. Kafka does not even parse such a request.
         if request.id.len() > STRING_BYTES_MAX {
             return Decision::refuse(id, ErrorCode::InvalidRequest);
         }
@@ -113,16 +114,16 @@ impl TransactionShard {
             return Decision::refuse(id, ErrorCode::ProducerFenced);
         }
         if value.state == TransactionState::Ongoing {
-            // The producer comes again, and finds the transaction aborted.
+            // The producer will retry, and then find the transaction aborted.
             let mut aborted = self.end(&request.id, value.fenced(now, version), context);
             aborted.next.get_or_insert_default().push(raised_by_abort(&request.id, value, version));
             return with_response(aborted, id, Err(ErrorCode::ConcurrentTransactions));
         }
         let held_epoch = request.held.map(|held| held.epoch);
         let is_behind = held_epoch.is_some_and(|epoch| entry.has_raised(epoch));
-        // Partitions may know higher epochs of a restored producer than its coordinator does.
+        // Partitions may have seen higher epochs of a restored producer than its coordinator has.
         let is_restored = is_restored_producer(context.image, value.producer_id);
-        // An abort may have raised the last epoch, to one in which no producer can work.
+        // An abort may have bumped the last usable epoch to one that no producer can use.
         let is_current = held_epoch.is_none_or(|epoch| epoch == value.producer_epoch)
             || (is_behind && (value.producer_epoch > EPOCH_MAX || is_restored));
         let next = match request.new_producer_id {
@@ -168,7 +169,7 @@ impl TransactionShard {
         }
     }
 
-    /// The entry of a producer's id; no id is empty.
+    /// Looks up the entry of a transactional id. An empty id is invalid.
     fn entry(&self, id: &TransactionalId) -> Result<&IdEntry, ErrorCode> {
         let unknown = if id.is_empty() { ErrorCode::InvalidRequest } else { ErrorCode::InvalidProducerIdMapping };
         self.ids.get(id).ok_or(unknown)
@@ -208,7 +209,8 @@ impl TransactionShard {
         }
     }
 
-    /// Writes the outcome of a transaction, and hands it out. One without partitions is complete at once.
+    /// Writes the outcome of a transaction, and hands it out for marker writing. A transaction without partitions
+    /// completes at once.
     fn end(
         &self,
         id: &TransactionalId,
@@ -226,7 +228,7 @@ impl TransactionShard {
         decision
     }
 
-    /// Answers the request that waits for prepared transactions, if there is one.
+    /// Responds to the request that is waiting for prepared transactions, if there is one.
     fn hand_out(&self, decision: &mut Decision<TransactionShard>, prepared: Vec<PreparedTransaction>) {
         let Some(asking) = self.asking.filter(|_| !prepared.is_empty()) else { return };
         let ids = prepared.iter().map(|transaction| transaction.id.clone()).collect();
@@ -244,7 +246,7 @@ impl TransactionShard {
             true => Vec::new(),
             false => wanted.map(|(id, entry)| PreparedTransaction::new(id, &entry.value)).collect(),
         };
-        // An earlier request gets nothing more.
+        // An earlier waiting request is replaced, and gets an empty response.
         let replaced = self.asking.map(|earlier| (earlier, Ok(TransactionResponse::NextPrepared(Vec::new()))));
         let mut decision = Decision { answers: replaced.into_iter().collect(), ..Decision::nothing() };
         if prepared.is_empty() {
@@ -257,7 +259,7 @@ impl TransactionShard {
         decision
     }
 
-    /// Completes a transaction, and adds the partitions that waited for that to the next one.
+    /// Completes a transaction, and adds the partitions of the waiting requests to the next transaction.
     fn complete(&self, context: &DecisionContext<'_>, request: &CompleteTransaction, id: RequestId) -> Decision<Self> {
         let now = context.now;
         let version = context.image.features.transaction_version();
@@ -286,7 +288,7 @@ impl TransactionShard {
         decision
     }
 
-    /// Sends away the requests that have waited long enough.
+    /// Rejects the waiting requests when their timeout expires.
     fn stop_waiting(&self, id: &TransactionalId) -> Decision<TransactionShard> {
         let waiting = self.ids.get(id).into_iter().flat_map(|entry| &entry.waiting);
         let responses = waiting.map(|(waiting, _)| (*waiting, Err(ErrorCode::ConcurrentTransactions))).collect();
@@ -323,7 +325,7 @@ impl TransactionShard {
 }
 
 impl IdEntry {
-    /// True if the producer that had this epoch got the one that holds now.
+    /// True if the current epoch is the result of bumping `epoch` for the producer that held it.
     fn has_raised(&self, epoch: i16) -> bool {
         let now = self.value.producer_epoch;
         self.raised_epoch == Some(epoch) && (now == epoch.saturating_add(1) || (now == 0 && epoch >= EPOCH_MAX))
@@ -347,8 +349,8 @@ impl PreparedTransaction {
     }
 }
 
-/// What is remembered when the coordinator aborts the transaction `open`. From `transaction.version` 2 on, its producer
-/// may ask for the next epoch with the one it has, until another producer has begun.
+/// The soft state to record when the coordinator aborts the transaction `open`. From `transaction.version` 2 on, its
+/// producer may request the next epoch with the epoch that it holds, until another producer has started.
 fn raised_by_abort(id: &TransactionalId, open: &TransactionValue, version: i16) -> SoftTransactionChange {
     let raised = (version >= EPOCH_PER_TRANSACTION).then_some(open.producer_epoch);
     SoftTransactionChange::RaisedEpoch(id.clone(), raised)
@@ -373,7 +375,8 @@ impl Shard for TransactionShard {
     fn decide(&self, context: &DecisionContext<'_>, request: TransactionRequest, id: RequestId) -> Decision<Self> {
         match request {
             TransactionRequest::InitTransactionalId(request) => self.init(context, request, id),
-            // Its next commit would include whatever it has left open in the backup of a partition.
+            // A restored producer is fenced, because its next commit would include whatever it left open in the backup
+            // of a partition.
             TransactionRequest::AddPartitions(AddPartitions { producer, .. })
             | TransactionRequest::VerifyPartitions(VerifyPartitions { producer, .. })
             | TransactionRequest::EndTransaction(EndTransaction { producer, .. })

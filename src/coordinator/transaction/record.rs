@@ -1,7 +1,7 @@
 //! The records of `__transaction_state`, byte for byte as Kafka 4.4 writes them.
 //!
-//! Invariants: both versions of the value are read for ever. The older one is written while `transaction.version` is 0;
-//! it has no room for the producer ids before and after, nor for the version of the client's protocol.
+//! Invariants: both versions of the value always stay readable. The older one is written while `transaction.version` is
+//! 0; it has no fields for the previous and next producer ids, or for the client's protocol version.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub type TransactionalId = Arc<str>;
 pub const NO_PRODUCER_ID: ProducerId = -1;
 
 record_types! {
-    /// One fact about a transactional id. No value is a tombstone.
+    /// One record about a transactional id. A record without a value is a tombstone.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub enum TransactionRecord {
         /// The state of its latest transaction (`TransactionLogKey`, `TransactionLogValue`).
@@ -33,7 +33,7 @@ structure! {
         pub producer_id: ProducerId;
         /// The producer id before this record.
         pub previous_producer_id: ProducerId = NO_PRODUCER_ID, in 1.., tag 0;
-        /// The producer id that follows when the transaction is complete, because the epochs of this one are used up.
+        /// The producer id to use once the transaction is complete, because the epochs of the current id are exhausted.
         pub next_producer_id: ProducerId = NO_PRODUCER_ID, in 1.., tag 1;
         pub producer_epoch: i16;
         pub timeout_ms: i32;
@@ -43,9 +43,9 @@ structure! {
         pub update_ms: WallMillis;
         /// When the first partition was added; -1 before the first transaction.
         pub start_ms: WallMillis;
-        /// `transaction.version` by which the client works: 2 if its epoch rises with every transaction.
+        /// The `transaction.version` that the client uses: 2 if its epoch is bumped with every transaction.
         pub client_version: i16 = 0, in 1.., tag 2;
-        /// The version to write this value in; not part of the bytes.
+        /// The version in which to write this value. This field is not serialized.
         pub written_as: i16 = 1, in 2..;
     }
 }
@@ -83,7 +83,7 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// Every state, at the place of its number.
+    /// Every state, indexed by its number.
     pub const ALL: [TransactionState; 6] = [
         TransactionState::Empty,
         TransactionState::Ongoing,
@@ -105,7 +105,7 @@ impl TransactionState {
         }
     }
 
-    /// True while markers are being written: the outcome is certain, and nothing else may happen.
+    /// True while markers are being written: the outcome is final, and no other transition is allowed.
     pub const fn is_prepared(self) -> bool {
         matches!(self, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }

@@ -1,7 +1,7 @@
-//! The requests to the transactions of one shard and their answers, without anything of the wire protocol.
+//! The requests and responses for the transactions of one shard, independent of the wire protocol.
 //!
-//! Invariant: a producer id that a decision may have to hand out comes with the request, because a decision draws none.
-//! The answer is `None` if it was needed and missing; nothing has happened then.
+//! Invariant: any producer id that a decision may have to issue is supplied in the request, because decisions do not
+//! allocate ids. If an id is needed and was not supplied, the response is `None` and nothing changes.
 
 use super::record::{TransactionState, TransactionTopic, TransactionalId};
 use crate::requests::typed_requests;
@@ -20,28 +20,28 @@ typed_requests! {
     CountTransactions -> TransactionCounts;
 }
 
-/// InitProducerId with a transactional id: a producer begins, and every earlier one with this id is fenced.
+/// InitProducerId with a transactional id: starts a producer, and fences every earlier producer with this id.
 #[derive(Clone, Debug)]
 pub struct InitTransactionalId {
     pub id: TransactionalId,
-    /// `None` for a producer that takes part in two-phase commits: its transactions stay open.
+    /// `None` for a producer that takes part in two-phase commits, whose transactions never time out.
     pub timeout_ms: Option<i32>,
-    /// What the producer had before, if it only wants the next epoch (KIP-360).
+    /// The producer's current id and epoch, if it only wants an epoch bump (KIP-360).
     pub held: Option<ProducerIdentity>,
     pub new_producer_id: Option<ProducerId>,
 }
 
-/// Adds partitions to the transaction, and begins it with the first ones.
+/// Adds partitions to the transaction. The first partitions start the transaction.
 #[derive(Clone, Debug)]
 pub struct AddPartitions {
     pub id: TransactionalId,
     pub producer: ProducerIdentity,
     pub topics: Vec<TransactionTopic>,
-    /// `transaction.version` by which the client works.
+    /// The `transaction.version` that the client uses.
     pub client_version: i16,
 }
 
-/// Asks for each partition, in order, whether it is part of the transaction.
+/// Checks for each partition, in order, whether it is part of the transaction.
 #[derive(Clone, Debug)]
 pub struct VerifyPartitions {
     pub id: TransactionalId,
@@ -49,43 +49,43 @@ pub struct VerifyPartitions {
     pub topics: Vec<TransactionTopic>,
 }
 
-/// EndTxn. The answer is what the producer goes on with.
+/// EndTxn. The response is the producer id and epoch that the producer continues with.
 #[derive(Clone, Debug)]
 pub struct EndTransaction {
     pub id: TransactionalId,
     pub producer: ProducerIdentity,
     pub committed: bool,
-    /// `transaction.version` by which the client works.
+    /// The `transaction.version` that the client uses.
     pub client_version: i16,
     pub new_producer_id: Option<ProducerId>,
 }
 
-/// Asks for transactions whose markers are to be written. It is answered when there are some, and a later request of
-/// this kind replaces it.
+/// Requests the transactions whose markers must be written. The response is delayed until there are some, and a later
+/// request of this kind replaces this one.
 #[derive(Clone, Debug)]
 pub struct NextPrepared {
-    /// Also those that were in an earlier answer, which may not have arrived.
+    /// Also return the transactions from earlier responses, which may not have arrived.
     pub again: bool,
 }
 
-/// Every marker of a prepared transaction is written.
+/// Reports that all markers of a prepared transaction have been written.
 #[derive(Clone, Debug)]
 pub struct CompleteTransaction {
     pub id: TransactionalId,
-    /// As in the markers.
+    /// The producer id and epoch that were used in the markers.
     pub producer: ProducerIdentity,
 }
 
-/// DescribeTransactions, for one id; the answer is `None` if it is not known.
+/// DescribeTransactions, for one id. The response is `None` if the id is unknown.
 #[derive(Clone, Debug)]
 pub struct DescribeTransaction(pub TransactionalId);
 
-/// ListTransactions. An empty filter lets everything pass.
+/// ListTransactions. An empty filter matches all transactions.
 #[derive(Clone, Debug)]
 pub struct ListTransactions {
     pub states: Vec<TransactionState>,
     pub producer_ids: Vec<ProducerId>,
-    /// Only those that began longer ago.
+    /// List only the transactions that began more than this long ago.
     pub duration_ms: Option<i64>,
 }
 
@@ -93,10 +93,10 @@ pub struct ListTransactions {
 #[derive(Clone, Debug)]
 pub struct CountTransactions;
 
-/// The number of ids in each state, at the place of the state's number.
+/// The number of ids in each state, indexed by the state's number.
 pub type TransactionCounts = [usize; TransactionState::ALL.len()];
 
-/// A transaction that has ended, and whose partitions are to be told.
+/// A transaction whose outcome is decided, and whose markers must still be written to its partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PreparedTransaction {
     pub id: TransactionalId,
@@ -128,10 +128,10 @@ pub struct ListedTransaction {
 /// A timer of a transaction shard.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransactionTimer {
-    /// Time to look for transactions that take too long.
+    /// Time to look for transactions that have timed out.
     Timeouts,
-    /// Time to look for transactional ids in disuse.
+    /// Time to look for expired transactional ids.
     Expiry,
-    /// Requests have waited long enough for a transaction to be complete.
+    /// The requests that are waiting for a transaction to complete have timed out.
     Waiting(TransactionalId),
 }

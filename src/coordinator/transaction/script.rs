@@ -1,16 +1,16 @@
-//! The lines of the scripts in `scripts/`. A producer is written as `id/epoch`.
+//! The commands of the test scripts in `scripts/`. A producer is written as `id/epoch`.
 //!
 //! | line | meaning |
 //! |---|---|
-//! | `version 1` | another level of `transaction.version`; it is 2 at first |
-//! | `init t new=7` · `init t held=7/0` | InitProducerId, with a new id, or with what the producer has |
+//! | `version 1` | sets the level of `transaction.version`, which is initially 2 |
+//! | `init t new=7` · `init t held=7/0` | InitProducerId, with a new id, or with the producer's current id and epoch |
 //! | `add t 7/0 a-0 a-1` · `verify t 7/0 a-0` | `old=yes` for a client that keeps its epoch |
-//! | `commit t 7/0` · `abort t 7/0` | the end by the producer; `old=yes`, `new=` as above |
-//! | `prepared` · `prepared again=yes` | the task that writes markers asks |
+//! | `commit t 7/0` · `abort t 7/0` | the producer ends the transaction; `old=yes`, `new=` as above |
+//! | `prepared` · `prepared again=yes` | the task that writes markers requests prepared transactions |
 //! | `complete t 7/1` | all markers are written |
 //! | `describe t` · `list state=Ongoing for=3s` · `count` | |
-//! | `raise t 32766` | the producer has this epoch now |
-//! | `tick 3s` · `reload` | time passes, timers fire · the shard is loaded anew |
+//! | `raise t 32766` | sets the producer's epoch |
+//! | `tick 3s` · `reload` | time passes, timers fire · the shard is reloaded |
 
 use super::*;
 use crate::script_lines::{ScriptLine, duration};

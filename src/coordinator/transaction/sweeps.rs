@@ -1,19 +1,20 @@
-//! What the coordinator does by itself: it aborts transactions that take too long, and forgets transactional ids that
-//! no producer uses any more (pure).
+//! The coordinator's periodic sweeps: it aborts transactions that have timed out, and deletes transactional ids that no
+//! producer uses any more (pure).
 //!
-//! Invariant: one decision writes about [`SWEEP_BYTES`] at most, or a single record; the rest follows at once.
+//! Invariant: one decision writes at most about [`SWEEP_BYTES`], or a single record. The remaining work follows
+//! immediately.
 
 use super::record::{TransactionRecord, TransactionState, TransactionTopic, TransactionValue};
 use super::{PreparedTransaction, TransactionShard, TransactionTimer, raised_by_abort};
 use crate::shard::{Decision, DecisionContext, TimerChange};
 use ottla_image::restored_producers::is_restored_producer;
 
-/// Well below the largest batch of `__transaction_state` (1 MiB).
+/// Well below the maximum batch size of `__transaction_state` (1 MiB).
 const SWEEP_BYTES: usize = 256 * 1024;
-/// What a record takes in a batch besides names and partitions.
+/// The size of a record in a batch, excluding names and partitions.
 const RECORD_BYTES: usize = 128;
 
-/// Records of one sweep; those that do not fit any more are left for the next.
+/// Tracks the size of one sweep's records. Those that do not fit are left for the next sweep.
 #[derive(Default)]
 struct SweepBatch {
     bytes: usize,
@@ -21,7 +22,7 @@ struct SweepBatch {
 }
 
 impl SweepBatch {
-    /// True if there is room for a record of so many bytes.
+    /// Reserves space for a record of this size. Returns false if it does not fit.
     fn take(&mut self, bytes: usize) -> bool {
         self.is_full = self.is_full || (self.bytes > 0 && self.bytes + bytes > SWEEP_BYTES);
         self.bytes += if self.is_full { 0 } else { bytes };
@@ -81,7 +82,7 @@ impl TransactionShard {
         decision
     }
 
-    /// Forgets the transactional ids that were not used for `transactional.id.expiration.ms`.
+    /// Deletes the transactional ids that have not been used for `transactional.id.expiration.ms`.
     pub(super) fn forget_unused(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
         let expiration_ms = i64::from(context.config.broker().transactional_id_expiration_ms);
         let mut decision = Decision::nothing();

@@ -1,8 +1,8 @@
-//! How the state of a transactional id changes (Kafka's `TransactionMetadata`). Pure.
+//! The state transitions of a transactional id (Kafka's `TransactionMetadata`). Pure.
 //!
-//! Invariants: the epochs of one producer id only rise. If the coordinator or another producer ends a transaction, the
-//! epoch rises, and the producer that began it cannot go on in its own. A producer id whose epochs are used up is
-//! replaced by a new one.
+//! Invariants: the epoch of a producer id only increases. If the coordinator or another producer ends a transaction,
+//! the epoch is bumped, and the producer that began it cannot continue with its old epoch. A producer id whose epochs
+//! are exhausted is replaced by a new one.
 
 use super::record::{NO_PRODUCER_ID, TransactionState, TransactionTopic, TransactionValue};
 use super::requests::{AddPartitions, EndTransaction};
@@ -10,18 +10,18 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
 use ottla_base::sabotage;
 
-/// The last epoch in which a producer may work: the one above is for the marker that ends its transaction.
+/// The last epoch that a producer may use. The next one is reserved for the marker that ends its transaction.
 pub const EPOCH_MAX: i16 = i16::MAX - 1;
 
-/// `transaction.version` from which on the epoch rises with every transaction (KIP-890).
+/// The first `transaction.version` in which the epoch is bumped with every transaction (KIP-890).
 pub const EPOCH_PER_TRANSACTION: i16 = 2;
 
-/// What the epoch in a request to end a transaction says of it.
+/// Whether a request to end a transaction is new or a retry, as indicated by its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum EndAttempt {
     /// The producer knows the outcome of everything it did.
     Current,
-    /// The producer repeats a request whose answer it may not have received.
+    /// The producer is retrying a request whose response it may not have received.
     Repeats,
 }
 
@@ -44,17 +44,17 @@ impl TransactionValue {
         }
     }
 
-    /// What a producer writes with now.
+    /// The current producer id and epoch.
     pub fn producer(&self) -> ProducerIdentity {
         ProducerIdentity { id: self.producer_id, epoch: self.producer_epoch }
     }
 
-    /// True if the next epoch is that of another producer id.
+    /// True if the epochs are exhausted, so that the next bump requires a new producer id.
     pub fn is_used_up(&self) -> bool {
         self.producer_epoch >= EPOCH_MAX
     }
 
-    /// True if the producer id is this one's, or was until its epochs were used up.
+    /// True if `held` has the current producer id, or the previous one with its epochs exhausted.
     pub fn knows(&self, held: ProducerIdentity) -> bool {
         held.id == self.producer_id || (held.id == self.previous_producer_id && held.epoch >= EPOCH_MAX)
     }
@@ -70,7 +70,7 @@ impl TransactionValue {
         }
     }
 
-    /// A producer begins with this identity.
+    /// Returns the state after a producer is initialized with this identity.
     pub fn initialized(
         &self,
         producer: ProducerIdentity,
@@ -88,7 +88,7 @@ impl TransactionValue {
         }
     }
 
-    /// Refuses a request of a producer that is not this one. Kafka has an error for the id, and one for the epoch.
+    /// Rejects a request from any other producer. Kafka has separate errors for a wrong id and a wrong epoch.
     pub fn check_producer(&self, producer: ProducerIdentity) -> Result<(), ErrorCode> {
         if producer.id != self.producer_id {
             Err(ErrorCode::InvalidProducerIdMapping)
@@ -99,8 +99,8 @@ impl TransactionValue {
         }
     }
 
-    /// Adds partitions; `None` if all of them were there. While an end is under way that comes first: the producer may
-    /// already work with the id that follows.
+    /// Adds partitions; `None` if all of them were already there. A transaction that is being ended is checked first,
+    /// because the producer may already be using its next id.
     pub fn with_partitions(
         &self,
         request: &AddPartitions,
@@ -124,7 +124,8 @@ impl TransactionValue {
         }))
     }
 
-    /// Ends the transaction for its producer. `None` if the same was done before, and the producer did not learn of it.
+    /// Ends the transaction at its producer's request. Returns `None` if the request repeats an earlier one whose
+    /// response the producer did not receive.
     pub fn ended_by(
         &self,
         request: &EndTransaction,
@@ -143,7 +144,7 @@ impl TransactionValue {
             (CompleteCommit, true, _) | (CompleteAbort, false, _) if !raises_epoch => Ok(None),
             (Ongoing | Empty, _, EndAttempt::Repeats) => Err(ErrorCode::ProducerFenced),
             (Ongoing, ..) => Ok(Some(self.ended(request, now, version))),
-            // An abort without a transaction is a new epoch.
+            // An abort without an open transaction bumps the epoch.
             (Empty | CompleteCommit | CompleteAbort, false, EndAttempt::Current) if raises_epoch => {
                 let begun = TransactionValue { topics: Some(Vec::new()), start_ms: now, ..self.clone() };
                 Ok(Some(begun.ended(request, now, version)))
@@ -152,12 +153,13 @@ impl TransactionValue {
         }
     }
 
-    /// The epoch of an old client stays the same, so it cannot tell a repetition from a new request.
+    /// The epoch of an old client stays the same, so a retry cannot be distinguished from a new request.
     fn unraised(&self, producer: ProducerIdentity) -> Result<EndAttempt, ErrorCode> {
         self.check_producer(producer).map(|()| EndAttempt::Current)
     }
 
-    /// Unless the last end has raised the epoch, one that is lower belongs to an earlier producer.
+    /// Classifies a request by its epoch. Unless the end of the last transaction bumped the epoch, a lower epoch
+    /// belongs to an earlier producer.
     fn attempt(&self, producer: ProducerIdentity) -> Result<EndAttempt, ErrorCode> {
         let is_raised = self.client_version >= EPOCH_PER_TRANSACTION;
         let before_new_id = self.producer_epoch == 0 && producer.epoch == EPOCH_MAX;
@@ -185,8 +187,8 @@ impl TransactionValue {
         TransactionValue { producer_epoch: self.producer_epoch.saturating_add(1), next_producer_id, ..next }
     }
 
-    /// Aborts a transaction against the will of its producer: because it takes too long, or because another producer
-    /// has begun with the same transactional id.
+    /// Aborts a transaction and fences its producer, because the transaction timed out or because another producer has
+    /// started with the same transactional id.
     pub fn fenced(&self, now: WallMillis, version: i16) -> TransactionValue {
         TransactionValue {
             producer_epoch: self.producer_epoch.saturating_add(1),
@@ -195,7 +197,7 @@ impl TransactionValue {
         }
     }
 
-    /// All markers are written.
+    /// Returns the state after all markers have been written.
     pub fn completed(&self, now: WallMillis, version: i16) -> TransactionValue {
         let state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
@@ -208,7 +210,7 @@ impl TransactionValue {
         }
     }
 
-    /// What the producer goes on with after its transaction.
+    /// The producer id and epoch that the producer continues with after its transaction.
     pub fn producer_after(&self) -> ProducerIdentity {
         match self.next_producer_id {
             NO_PRODUCER_ID => self.producer(),
@@ -216,7 +218,7 @@ impl TransactionValue {
         }
     }
 
-    /// True if the transaction has been open for longer than its producer wanted. The longest timeout stands for none
+    /// True if the transaction has been open for longer than its timeout. The maximum timeout value means no timeout
     /// (two-phase commit).
     pub fn is_timed_out(&self, now: WallMillis) -> bool {
         let open_ms = now.saturating_sub(self.start_ms);
@@ -230,7 +232,7 @@ impl TransactionValue {
     }
 }
 
-/// Adds the partitions that are missing; both lists are in ascending order afterwards. True if there were any.
+/// Adds the missing partitions, keeping topics and partitions in ascending order. Returns true if any were added.
 fn unite(topics: &mut Vec<TransactionTopic>, added: &[TransactionTopic]) -> bool {
     let mut has_grown = false;
     for TransactionTopic { topic, partitions } in added {

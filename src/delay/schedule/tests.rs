@@ -1,4 +1,4 @@
-//! Schedules beside a model, with little memory, restarts, changes of the delay and clocks that jump.
+//! Tests that compare the schedule with a reference model, under low memory, restarts, delay changes and clock jumps.
 
 use proptest::prelude::*;
 

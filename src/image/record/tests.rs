@@ -1,4 +1,4 @@
-//! Every record reads back, old bytes too.
+//! Tests that every record round-trips, and that old encodings still decode.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! What the manifest of the tier is made of: runs, logs, packs, keys and the owner. Pure.
+//! The entries of the tier manifest: runs, logs, packs, keys and the owner. Pure.
 
 use std::sync::Arc;
 
@@ -9,30 +9,30 @@ use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicId, TopicIdPartition,
 /// The name of a pack: random, and never used twice.
 pub type PackId = KafkaUuid;
 
-/// The pack of the runs that stand for offsets which no object holds. It does not exist.
+/// A nonexistent placeholder pack, for runs that represent offsets that no object holds.
 pub const MISSING_PACK: PackId = KafkaUuid(1);
 
 /// Consecutive batches of one partition and one leader epoch, and where they lie in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Run {
     pub pack: PackId,
-    /// The place of its head and blocks in the pack.
+    /// The position of the run's header and blocks in the pack.
     pub position: u32,
     pub length: u32,
     pub head_length: u32,
-    /// The CRC-32C of the stored head, which holds those of the blocks.
+    /// The CRC-32C of the stored header, which contains the checksums of the blocks.
     pub head_checksum: u32,
-    /// It stands for `from..to`. Its last batch ended at `to` when it was uploaded; gaps lie before a batch.
+    /// The run covers `from..to`. Its last batch ended at `to` when it was uploaded, so any gap comes before a batch.
     pub from: Offset,
     pub to: Offset,
     pub epoch: LeaderEpoch,
-    /// Of its batches, as consumers get them.
+    /// The size of the run's batches as consumers receive them.
     pub bytes: u32,
     /// The time of the upload if no record has a timestamp.
     pub max_timestamp: WallMillis,
-    /// The tier key that encrypts it; 0 if it is plain.
+    /// The tier key that encrypts the run; 0 if it is not encrypted.
     pub key: u64,
-    /// The jobs up to this one have been applied to it.
+    /// All jobs up to this ID have been applied to the run.
     pub order: u32,
 }
 
@@ -55,14 +55,14 @@ pub type RemoteId = (RemoteKind, TopicIdPartition);
 pub struct RemoteLog {
     pub start: Offset,
     pub end: Offset,
-    /// Of all its runs.
+    /// The total size of the log's runs.
     pub bytes: u64,
     pub opened_ms: WallMillis,
     pub runs: Arc<Vec<Run>>,
 }
 
 impl RemoteLog {
-    /// The index of the run that holds `offset`, or of the first run behind it.
+    /// The index of the run that holds `offset`, or of the first run after it.
     pub fn index_of(&self, offset: Offset) -> usize {
         self.runs.partition_point(|run| run.to <= offset)
     }
@@ -73,25 +73,27 @@ impl RemoteLog {
     }
 }
 
-/// How far a pack has come.
+/// The upload state of a pack.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PackState {
-    /// Its object may be on its way.
+    /// The upload of its object may be in progress.
     Begun,
     Committed,
     /// It will never be committed, but its object may still arrive.
     Abandoned,
 }
 
-/// One object of runs.
+/// One object in the bucket, which contains runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pack {
     pub state: PackState,
-    /// It holds nothing that a job up to this one removes: the newest when it was made, or last searched.
+    /// The pack holds nothing that a job up to this ID erases. This is the newest job when the pack was created or last
+    /// searched.
     pub order: u32,
     /// Once it is committed: the [`topic_bit`] of each topic that it was written with.
     pub topics: u64,
-    /// The lengths of the runs that it was written with, and of those that a log still has.
+    /// The total length of the runs that the pack was written with. `live_bytes` counts those that a log still refers
+    /// to.
     pub bytes: u32,
     pub live_bytes: u32,
 }
@@ -102,13 +104,13 @@ impl Pack {
         self.state != PackState::Begun && self.live_bytes == 0
     }
 
-    /// False if its object certainly has no run of the topic that the manifest does not name.
+    /// False if the pack's object certainly has no run of the topic that is missing from the manifest.
     pub fn may_hide(&self, topic: TopicId) -> bool {
         self.state != PackState::Committed || (self.live_bytes < self.bytes && self.topics & topic_bit(topic) != 0)
     }
 }
 
-/// One of 64 bits, which other topics share.
+/// Maps a topic to one of 64 bits. Several topics may share a bit.
 pub fn topic_bit(topic: TopicId) -> u64 {
     1 << (topic.0 % 64)
 }
@@ -126,7 +128,7 @@ pub struct TierOwner {
     /// 0 before the first claim.
     pub generation: i64,
     pub token: KafkaUuid,
-    /// What the generation before holds; the same as `token` once the keeper has found its own object.
+    /// The token of the previous generation. It equals `token` once the tier maintainer has found its own owner object.
     pub previous: KafkaUuid,
     /// The generation of another cluster that has taken the prefix.
     pub other: Option<i64>,

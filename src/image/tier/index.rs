@@ -1,10 +1,10 @@
-//! The part of the manifest that is stored in the bucket, as the image summarizes it (decision 36).
+//! The image's summary of the part of the manifest that is stored in the bucket (decision 36).
 //!
-//! An *index* is an object that lists some packs and all their live runs. Indexes are numbered in the order in which
-//! they were made, and hold the oldest runs of each tiered log: its *span*.
+//! An *index* is an object that lists some packs and all their live runs. Indexes are numbered in order of creation,
+//! and hold the oldest runs of each tiered log, which are called its *span*.
 //!
 //! Invariants: a pack is in the image or in one index, never in both. A log's span ends where its runs in the image
-//! begin. A run in an index is live if its log has a span that reaches it. Pure.
+//! begin. A run in an index is live if its log has a span that covers it. Pure.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,22 +19,22 @@ use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 /// The most leader epochs that a span remembers: the newest ones.
 const SPAN_EPOCHS_MAX: usize = 16;
 
-/// [`IndexSummary::removals`] is at least this after an adoption, which may cut spans short.
+/// [`IndexSummary::removals`] is at least this after an adoption, which may truncate spans.
 pub const SPANS_CUT: u32 = 1 << 30;
 
 /// The runs of one log that are in indexes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IndexedSpan {
     pub first: FirstRun,
-    /// The number of the last index with a run of it.
+    /// The number of the last index that has a run of this span.
     pub last_index: u32,
     pub to: Offset,
-    /// Of all its runs. Deleted ones count until their index is rewritten.
+    /// The total size of the span's runs. Deleted runs are included until their index is rewritten.
     pub bytes: u64,
     pub runs: u64,
     /// An upper bound.
     pub max_timestamp: WallMillis,
-    /// Each with its first offset, ascending.
+    /// The leader epochs, each with its first offset, in ascending order.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
@@ -52,20 +52,21 @@ pub struct FirstRun {
 /// One index, and the sums of what it lists.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IndexSummary {
-    /// Its bytes, which are the only run of a pack.
+    /// The location of the index's bytes, which are the only run of a pack.
     pub place: Run,
     pub runs: u32,
     pub packs: u32,
     pub stored_bytes: u64,
     pub live_bytes: u64,
-    /// The `topic_bit` of each topic in its packs, and of those with live runs that are not encrypted.
+    /// The `topic_bit` of each topic in the index's packs. `plain_topics` has the bits of the topics with live
+    /// unencrypted runs.
     pub topics: u64,
     pub plain_topics: u64,
-    /// None of its packs holds anything that a job up to this one removes.
+    /// None of the index's packs holds anything that a job up to this ID erases.
     pub order: u32,
     /// Since when one of its packs has had dead bytes.
     pub garbage_since_ms: Option<WallMillis>,
-    /// How often a span with runs in it was removed since it was written.
+    /// How many times a span with runs in this index was removed since the index was written.
     pub removals: u32,
 }
 
@@ -79,11 +80,11 @@ pub struct TierIndexes {
 /// One change of the indexes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IndexRecord {
-    /// An index was written, rewritten or removed. The pack of the one that it replaces dies.
+    /// An index was written, rewritten or removed. The pack of the replaced index becomes dead.
     Index { number: u32, summary: Option<IndexSummary> },
-    /// A tiered log has this start and this span. The runs that the span covers leave the image.
+    /// Sets a tiered log's start offset and span. The runs that the span covers are removed from the image.
     Span { id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>> },
-    /// A pack in the image was searched, and holds nothing that a job up to this one removes.
+    /// A pack in the image was searched, and holds nothing that a job up to this ID erases.
     PackSearched { id: PackId, order: u32 },
 }
 
@@ -108,7 +109,7 @@ impl IndexedSpan {
         self.note_epoch(run.epoch, run.from);
     }
 
-    /// Both spans as one.
+    /// Merges this span with the one that follows it.
     pub fn joined(mut self, next: &IndexedSpan) -> IndexedSpan {
         self.to = next.to;
         self.bytes += next.bytes;

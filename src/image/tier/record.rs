@@ -1,4 +1,4 @@
-//! The changes of the tier's manifest, and their bytes: a kind `u8`, then its fields. Pure.
+//! The records that change the tier manifest, and their encoding: a `u8` kind, then its fields. Pure.
 
 use super::entries::{Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner};
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
@@ -11,7 +11,7 @@ pub const RUN_BYTES: usize = 76;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TierRecord {
     Owner(TierOwner),
-    /// A key is in the bucket; none means that it was deleted there.
+    /// A key was stored in the bucket, or deleted from it if `key` is `None`.
     Key {
         id: u64,
         key: Option<TierKey>,
@@ -28,18 +28,18 @@ pub enum TierRecord {
     RemovePack {
         id: PackId,
     },
-    /// A log begins anew, without runs.
+    /// A log is created or reset, and starts without runs.
     Open {
         id: RemoteId,
         start: Offset,
         opened_ms: WallMillis,
     },
-    /// Runs at the end of a log.
+    /// Appends runs to a log.
     Append {
         id: RemoteId,
         runs: Vec<Run>,
     },
-    /// The start of a log rises. The runs below it die, and an end below it moves along.
+    /// Raises a log's start offset. The runs below it become dead, and an end offset below it is raised too.
     Start {
         id: RemoteId,
         offset: Offset,
@@ -53,7 +53,7 @@ pub enum TierRecord {
     Adopt {
         id: TopicIdPartition,
     },
-    /// A log is gone, with its runs.
+    /// A log was deleted, with its runs.
     Remove {
         id: RemoteId,
     },
@@ -147,7 +147,7 @@ impl TierRecord {
 }
 
 impl Pack {
-    /// The record that makes it, before its runs.
+    /// The record that creates the pack. It precedes the records of the pack's runs.
     pub fn record(&self, id: PackId) -> TierRecord {
         TierRecord::Pack { id, state: self.state, order: self.order, topics: self.topics, bytes: self.bytes }
     }

@@ -1,4 +1,4 @@
-//! The manifest counts what lives, refuses what does not fit, and is rebuilt from its records.
+//! Tests that the manifest accounts for live data, rejects inconsistent records, and can be rebuilt from its records.
 
 use super::*;
 use crate::fields::{FieldReader, FieldWriter};

@@ -1,4 +1,5 @@
-//! Changes of ACLs (CreateAcls, DeleteAcls). Sentences are Kafka's (`AclControlManager`), because the tools print them.
+//! ACL changes (CreateAcls, DeleteAcls). Error messages match Kafka's (`AclControlManager`), because the tools print
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +13,13 @@ fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
-/// Create ACLs; those that exist already stay as they are. A membership of a role gets its mark if it lacks it.
+/// Creates ACLs, leaving existing ones unchanged. A role membership also gets its marker ACL if that is missing.
 pub struct CreateAcls {
     pub acls: Vec<Acl>,
 }
 
 impl ControllerRequest for CreateAcls {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -73,12 +74,13 @@ fn why_no_range(host: &str) -> String {
     }
 }
 
-/// Delete the ACLs that filters find.
+/// Deletes the ACLs that match the filters.
 pub struct DeleteAcls {
     pub filters: Vec<AclFilter>,
 }
 
-/// For each filter, in order, what it found. What two filters find is deleted once and named twice.
+/// The ACLs that each filter matched, in request order. An ACL that matches two filters is deleted once and listed
+/// twice.
 pub type DeletedAcls = Vec<Vec<Acl>>;
 
 impl ControllerRequest for DeleteAcls {

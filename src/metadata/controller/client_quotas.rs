@@ -1,5 +1,5 @@
-//! Changes of client quotas (AlterClientQuotas, KIP-546). Sentences are Kafka's (`ClientQuotaControlManager`), because
-//! the tools print them.
+//! Client quota changes (AlterClientQuotas, KIP-546). Error messages match Kafka's (`ClientQuotaControlManager`),
+//! because the tools print them.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +11,22 @@ use ottla_image::client_quotas::{
 };
 use ottla_image::record::MetadataRecord;
 
-/// What shall happen to the quotas of one entity; a key without a value loses its quota.
+/// The requested quota changes for one entity. A key without a value removes that quota.
 #[derive(Clone, PartialEq, Debug)]
 pub struct QuotaAlteration {
     pub entity: QuotaEntity,
     pub changes: Vec<(String, Option<f64>)>,
 }
 
-/// Alter the quotas of entities, each completely or not at all.
+/// Alters client quotas, atomically for each entity.
 pub struct AlterClientQuotas {
     pub alterations: Vec<QuotaAlteration>,
-    /// Decide only, change nothing.
+    /// Validate the request only, without changing anything.
     pub validate: bool,
 }
 
 impl ControllerRequest for AlterClientQuotas {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -54,12 +54,13 @@ fn alter(round: &mut Round, request: &QuotaAlteration) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The refusal of an entity that a request names twice, or of a key that it names twice for one entity.
+/// Returns the error for a request that names an entity twice, or a key twice for one entity.
 pub fn duplicate(entity: &QuotaEntity) -> ApiError {
     invalid_quota(format!("Ignoring duplicate entity {entity}"))
 }
 
-/// The largest value and the name of its type; `None` for any number (`QuotaConfig`).
+/// Returns the maximum value and type name of an integer quota (`QuotaConfig`). The inner `None` means that any number
+/// is allowed.
 fn whole_number(entity: &QuotaEntity, key: &str) -> Option<Option<(f64, &'static str)>> {
     match (entity, key) {
         (QuotaEntity::Ip(_), CONNECTION_CREATION_RATE) => Some(Some((f64::from(i32::MAX), "an INT"))),
@@ -74,7 +75,7 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), ApiErr
     let Some(whole) = whole_number(entity, key) else {
         return Err(invalid_quota(format!("Invalid configuration key {key}")));
     };
-    // Kafka lets what is not a number pass.
+    // Kafka accepts NaN here.
     if value.is_nan() || value <= 0.0 {
         return Err(invalid_quota(format!("Quota {key} must be greater than 0")));
     }

@@ -1,4 +1,4 @@
-//! Changes of SCRAM credentials (AlterUserScramCredentials, KIP-554). Sentences are Kafka's (`ScramControlManager`),
+//! SCRAM credential changes (AlterUserScramCredentials, KIP-554). Error messages match Kafka's (`ScramControlManager`),
 //! because the tools print them.
 
 use std::collections::BTreeMap;
@@ -9,26 +9,26 @@ use ottla_image::record::MetadataRecord;
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
-/// A credential that a user is to have.
+/// A SCRAM credential to create or update.
 #[derive(Clone, Debug)]
 pub struct ScramUpsertion {
     pub user: String,
-    /// The mechanism's number, which may be unknown.
+    /// The mechanism's numeric code, which may be unknown.
     pub mechanism: i8,
     pub iterations: i32,
     pub salt: Vec<u8>,
     pub salted_password: Secret,
 }
 
-/// Set and remove credentials, of each user one at most.
+/// Sets and removes SCRAM credentials, at most one per user.
 pub struct ScramAlterations {
-    /// Users, and the numbers of mechanisms.
+    /// Pairs of user name and mechanism code.
     pub deletions: Vec<(String, i8)>,
     pub upsertions: Vec<ScramUpsertion>,
 }
 
 impl ControllerRequest for ScramAlterations {
-    /// By user.
+    /// The results, keyed by user name.
     type Answer = BTreeMap<String, Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {

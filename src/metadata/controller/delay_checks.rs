@@ -1,4 +1,5 @@
-//! Rejects a target that a delay topic could not deliver to, and keeps one that a request merely omits. Pure.
+//! Validates delay topic settings: rejects a target that the topic could not deliver to, and keeps a target that a
+//! request merely omits. Pure.
 
 use crate::delay_topics::{check_route, partition_mismatch};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -6,8 +7,8 @@ use ottla_config::queues::{DELAY_PAUSED, DELAY_PREFIX, DELAY_TARGET, delay_targe
 use ottla_image::ClusterImage;
 use ottla_image::settings::SettingMap;
 
-/// Checks the settings `next` of a topic with `partitions` partitions. While the target stays, a fault that `current`
-/// already has is accepted, so that it does not prevent other changes.
+/// Checks the new settings `next` of a topic with `partitions` partitions. If the target is unchanged, an error that
+/// already exists in `current` is tolerated, so that it does not block other changes.
 pub(super) fn check_delay_settings(
     image: &ClusterImage,
     (name, partitions): (&str, usize),
@@ -23,7 +24,8 @@ pub(super) fn check_delay_settings(
     why.map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidConfig, format!("Invalid delay topic: {why}."))))
 }
 
-/// A pause ends with the delivery. It would otherwise hold up the next target unnoticed.
+/// Clears the pause when the delivery target is removed. Otherwise the pause would silently block delivery to the next
+/// target.
 pub(super) fn end_pause(current: &SettingMap, next: &mut SettingMap) {
     if delay_target(current).is_some() && delay_target(next).is_none() {
         next.remove(DELAY_PAUSED);

@@ -1,7 +1,9 @@
-//! Where replicas are: brokers report into which directory they put a replica (AssignReplicasToDirs, KIP-858).
+//! Replica directory assignments: brokers report which log directory holds each replica (AssignReplicasToDirs,
+//! KIP-858).
 //!
-//! Invariants: a replica that is put into a directory that is not online leaves the ISR. One that was in a directory
-//! that is gone began with an empty log: it is neither in sync nor eligible, whatever it was.
+//! Invariants: a replica that is assigned to a directory that is not online leaves the ISR. A replica whose previous
+//! directory was lost has started with an empty log, so it is neither in sync nor eligible, regardless of its earlier
+//! state.
 
 use crate::controller::partition_change::Election;
 use crate::controller::round::{ControllerRequest, Round};
@@ -17,7 +19,7 @@ pub struct DirectoryAssignment {
     pub directory: KafkaUuid,
 }
 
-/// Note the directories of replicas.
+/// Records the log directories of replicas.
 pub struct AssignDirectories {
     /// The broker that has the replicas, and the epoch under which it is registered.
     pub broker: BrokerId,
@@ -26,7 +28,7 @@ pub struct AssignDirectories {
 }
 
 impl ControllerRequest for AssignDirectories {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Result<Vec<Result<(), ErrorCode>>, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {

@@ -1,6 +1,6 @@
-//! Elections of leaders, and what it means for partitions that a broker leaves, comes back or loses a directory.
+//! Leader elections, and the partition changes that follow when a broker leaves, returns or loses a log directory.
 //!
-//! Invariant: nothing here chooses a leader by itself; every partition is changed by a [`Plan`]. A broker that restarts
+//! Invariant: nothing here chooses a leader directly; every partition is changed through a [`Plan`]. A restarted broker
 //! leads under a new leader epoch, so that what it acknowledged before cannot be confused with what it has now. Pure.
 
 use crate::controller::partition_change::{Election, Plan};
@@ -13,10 +13,10 @@ use ottla_image::partitions::PartitionRegistration;
 use ottla_image::settings::ResourceKind;
 use ottla_image::topics::Topic;
 
-/// Most elections that one pass over all partitions decides (`MAX_ELECTIONS_PER_IMBALANCE`).
+/// The maximum number of elections in one pass over all partitions (`MAX_ELECTIONS_PER_IMBALANCE`).
 pub const ELECTIONS_PER_PASS_MAX: usize = 1000;
 
-/// Takes a broker out of every ISR; other replicas lead where it led.
+/// Removes a broker from every ISR. Other replicas take over its leaderships.
 pub fn remove_from_isrs(round: &mut Round, broker: BrokerId) {
     change(round, |partition| partition.isr.contains(&broker), |plan| plan.leave(broker));
 }
@@ -31,8 +31,8 @@ pub fn remove_after_unclean_shutdown(round: &mut Round, broker: BrokerId) {
     });
 }
 
-/// Takes a broker that has restarted with everything that it had synced out of every ISR. It also leaves the ELRs of
-/// the topics in which it acknowledges from memory.
+/// Removes a broker that has restarted with all its synced data from every ISR. It also leaves the ELRs of the topics
+/// for which it acknowledges writes from memory.
 pub fn remove_after_clean_shutdown(round: &mut Round, broker: BrokerId) {
     let selected =
         |partition: &PartitionRegistration| [&partition.isr, &partition.elr].iter().any(|ids| ids.contains(&broker));
@@ -48,8 +48,8 @@ pub fn remove_after_clean_shutdown(round: &mut Round, broker: BrokerId) {
     round.accept(changes);
 }
 
-/// True if the metadata lets `broker` acknowledge records of `topic` before they are synced. A broker whose own file
-/// says so never registers as clean.
+/// True if the metadata lets `broker` acknowledge records of `topic` before they are synced. A broker that enables this
+/// in its own configuration file never registers as cleanly shut down.
 fn acks_from_memory(image: &ClusterImage, topic: &Topic, broker: BrokerId) -> bool {
     let of = |kind, name: &str| {
         image.settings.of(kind, name).get("ottla.ack.from.memory").map(|text| text.trim().eq_ignore_ascii_case("true"))
@@ -66,7 +66,7 @@ pub fn remove_offline_replicas(round: &mut Round, broker: BrokerId, offline: &[K
     change(round, selected, |plan| plan.leave(broker));
 }
 
-/// Elects a broker that is active again wherever a partition has no leader and the broker may lead.
+/// Elects a broker that is active again as the leader of every leaderless partition that it is eligible to lead.
 pub fn elect_returned(round: &mut Round, broker: BrokerId) {
     change(round, |partition| partition.leader.is_none() && partition.replicas.contains(&broker), |_| {});
 }
@@ -93,18 +93,18 @@ fn plans<'a>(
     })
 }
 
-/// Elect leaders, as an administrator asks for it.
+/// Elects leaders at an administrator's request.
 pub struct ElectLeaders {
     pub election: Election,
     /// `None`: every partition of every topic.
     pub partitions: Option<Vec<(String, PartitionIndex)>>,
 }
 
-/// A partition by topic name and index, and how its election went.
+/// A partition's topic name and index, and the result of its election.
 pub type Elected = (String, PartitionIndex, Result<(), ApiError>);
 
 impl ControllerRequest for ElectLeaders {
-    /// In the order of the request. If every partition is meant, those that need no election are left out.
+    /// The results, in request order. If the request covers all partitions, those that need no election are omitted.
     type Answer = Vec<Elected>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -128,8 +128,9 @@ fn every_partition(round: &Round) -> Vec<(String, PartitionIndex)> {
     partitions.collect()
 }
 
-/// Elects a leader of one partition. `ElectionNotNeeded`, `PreferredLeaderNotAvailable` or
-/// `EligibleLeadersNotAvailable` if the leader stays the same. `is_named`: the request names this partition.
+/// Elects the leader of one partition. Returns `ElectionNotNeeded`, `PreferredLeaderNotAvailable` or
+/// `EligibleLeadersNotAvailable` if the leader does not change. `is_named` is true if the request names this partition
+/// explicitly.
 fn elect(
     round: &mut Round,
     (name, index): (&str, PartitionIndex),
@@ -159,7 +160,8 @@ fn elect(
     Ok(())
 }
 
-/// Where an empty log may begin for a partition of which every replica was in a directory that is gone.
+/// Returns the broker and directory where an empty log may be created for a partition whose replicas were all in lost
+/// directories.
 fn new_home(partition: &PartitionRegistration, brokers: &Brokers) -> Option<(BrokerId, KafkaUuid)> {
     let is_gone = |id: &BrokerId| brokers.by_id(*id).is_some_and(|broker| !broker.has_online(partition.directory(*id)));
     let mut active = partition.replicas.iter().filter(|id| brokers.is_active(**id));
@@ -170,11 +172,11 @@ fn new_home(partition: &PartitionRegistration, brokers: &Brokers) -> Option<(Bro
     home.filter(|_| partition.replicas.iter().all(is_gone))
 }
 
-/// Make preferred replicas the leaders where they are not.
+/// Elects the preferred replica in partitions where it is not the leader.
 pub struct BalanceLeaders;
 
 impl ControllerRequest for BalanceLeaders {
-    /// How many were elected: at most as many as one pass may elect.
+    /// The number of leaders elected, up to the limit for one pass.
     type Answer = usize;
 
     fn decide(self, round: &mut Round) -> usize {
@@ -190,11 +192,11 @@ impl ControllerRequest for BalanceLeaders {
     }
 }
 
-/// Elect any active replica where a partition has no leader and its topic allows unclean elections.
+/// Elects any active replica in leaderless partitions whose topic allows unclean elections.
 pub struct ElectUncleanly;
 
 impl ControllerRequest for ElectUncleanly {
-    /// How many were elected: at most as many as one pass may elect.
+    /// The number of leaders elected, up to the limit for one pass.
     type Answer = usize;
 
     fn decide(self, round: &mut Round) -> usize {

@@ -1,7 +1,8 @@
-//! Changes of finalized feature levels (UpdateFeatures, KIP-584).
+//! Changes to finalized feature levels (UpdateFeatures, KIP-584).
 //!
-//! The bytes of our records do not depend on `metadata.version`, but tools are told what Kafka tells them: it is only
-//! lowered past levels that added no record there. Sentences are Kafka's (`FeatureControlManager`).
+//! Ottla's record encoding does not depend on `metadata.version`, but tools get the same responses as from Kafka: it
+//! can only be lowered past levels that added no record in Kafka. Error messages match Kafka's
+//! (`FeatureControlManager`).
 
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::{FeatureRanges, MIN_ISR};
@@ -13,17 +14,17 @@ use ottla_image::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION};
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 
-/// The levels of `metadata.version` that brought new records: a downgrade from one of them may lose something
+/// The levels of `metadata.version` that introduced new records. A downgrade from one of them may lose metadata
 /// (`MetadataVersion.didMetadataChange`).
 const LEVELS_WITH_RECORDS: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// How far an update may go (`FeatureUpdate.UpgradeType`).
+/// The kind of level change that an update allows (`FeatureUpdate.UpgradeType`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UpgradeType {
     Upgrade,
     SafeDowngrade,
     UnsafeDowngrade,
-    /// A number that Kafka does not have.
+    /// A code that Kafka does not define.
     Unknown,
 }
 
@@ -35,10 +36,10 @@ pub struct FeatureUpdate {
     pub upgrade_type: UpgradeType,
 }
 
-/// Finalize feature levels: all of them, or none (KIP-1022).
+/// Finalizes feature levels atomically: all of them or none (KIP-1022).
 pub struct UpdateFeatures {
     pub updates: Vec<FeatureUpdate>,
-    /// Decide only, change nothing.
+    /// Validate the request only, without changing anything.
     pub validate: bool,
 }
 
@@ -83,10 +84,10 @@ fn check_ottla_version(nodes: &NodeLevels, update: &FeatureUpdate) -> Result<(),
     checked.map_err(|why| format!("Invalid update version {level} for feature {name}: {why}"))
 }
 
-/// A level, and the level of another feature that it cannot do without.
+/// Each entry is a feature and level, followed by the feature and level that it requires.
 const DEPENDENCIES: &[(&str, i16, &str, i16)] = &[(ELR_VERSION, 1, METADATA_VERSION, 23)];
 
-/// Refuses a level whose dependencies are finalized neither before nor by the same request (KIP-1022).
+/// Rejects a level whose dependencies are neither already finalized nor finalized by the same request (KIP-1022).
 fn check_dependencies(image: &ClusterImage, updates: &[FeatureUpdate], update: &FeatureUpdate) -> Result<(), String> {
     let FeatureUpdate { name, level, .. } = update;
     let proposed = |feature: &str| {
@@ -101,7 +102,8 @@ fn check_dependencies(image: &ClusterImage, updates: &[FeatureUpdate], update: &
     Err(format!("Invalid update version {level} for feature {name}. {why}"))
 }
 
-/// With eligible leader replicas there is one min.insync.replicas of the cluster, and none of a broker (KIP-966).
+/// Returns the records that leave one cluster-wide min.insync.replicas and no per-broker values, as eligible leader
+/// replicas require (KIP-966).
 fn one_min_isr(image: &ClusterImage, default: i32) -> Vec<MetadataRecord> {
     let record = |name: &str, value| {
         let name = name.to_owned();
@@ -166,8 +168,8 @@ fn check_metadata_downgrade(update: &FeatureUpdate, current: i16) -> Result<(), 
     Err(format!("Unsupported metadata.version downgrade from {current} to {}. {why}", update.level))
 }
 
-/// The active controller, which knows the levels `own`, and every registered broker must be able to work at the level.
-/// The controller is checked first, as in Kafka.
+/// Checks that the active controller, which supports the levels in `own`, and every registered broker support the
+/// requested level. The controller is checked first, as in Kafka.
 fn check_supported(image: &ClusterImage, own: &FeatureRanges, update: &FeatureUpdate) -> Result<(), String> {
     let controller = image.controller.as_ref().map(|controller| controller.node);
     let known = image.brokers.iter().map(|broker| (broker.id, &broker.features));
@@ -178,7 +180,7 @@ fn check_supported(image: &ClusterImage, own: &FeatureRanges, update: &FeatureUp
     for (id, features) in first.into_iter().chain(others) {
         let node = if controller == Some(id) { format!("Local controller {id}") } else { format!("Broker {id}") };
         match features.get(&update.name) {
-            // A feature that is off is as good as one that is not there.
+            // Disabling a feature is allowed on a node that does not know it.
             None if update.level == 0 => {}
             None => return Err(format!("{node} does not support this feature.")),
             Some((min, max)) if !(*min..=*max).contains(&update.level) => {

@@ -1,4 +1,4 @@
-//! The feature gate and broker capabilities, as the controller decides them for clusters of mixed versions.
+//! Tests the controller's feature gate and broker capability checks in mixed-version clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Heartbeats: the state that a broker asks for, the state that it gets, and what that means for partitions (KIP-631).
+//! Broker heartbeats: the state that a broker requests, the state that it is granted, and the effect on partitions
+//! (KIP-631).
 //!
 //! ```text
 //! fenced ──caught up, does not want to be fenced──> unfenced ──wants to shut down, leads──> controlled shutdown
@@ -7,7 +8,7 @@
 //!                                                        leads nothing, and all others know
 //! ```
 //!
-//! Invariants: fencing does not end a broker epoch; a broker that may shut down now is fenced first.
+//! Invariants: fencing does not end a broker epoch; a broker is fenced before it is allowed to shut down.
 
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use ottla_image::ClusterImage;
 use ottla_image::brokers::{Broker, BrokerChange};
 use ottla_image::record::MetadataRecord;
 
-/// What the controller answers to a heartbeat.
+/// The controller's response to a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HeartbeatReply {
     /// The broker has applied its own registration.
@@ -39,7 +40,7 @@ enum BrokerState {
     ShutdownNow,
 }
 
-/// A heartbeat that the sessions have noted.
+/// A heartbeat that has been recorded in the broker sessions.
 pub struct BrokerHeartbeat {
     pub heartbeat: Heartbeat,
     pub sessions: Sessions,
@@ -54,8 +55,8 @@ impl ControllerRequest for BrokerHeartbeat {
     }
 }
 
-/// Fence the first broker whose session has expired. One at a time, so that each is decided on what the fencing of the
-/// one before has left.
+/// Fences the first broker whose session has expired. Brokers are fenced one at a time, so that each decision sees the
+/// result of the previous one.
 pub struct FenceExpired {
     pub sessions: Sessions,
     pub now: Instant,
@@ -73,7 +74,7 @@ impl ControllerRequest for FenceExpired {
     }
 }
 
-/// Decides what a heartbeat means. Every active broker has applied the metadata records up to `applied_by_all`.
+/// Decides the outcome of a heartbeat. Every active broker has applied the metadata records up to `applied_by_all`.
 pub fn decide_heartbeat(
     round: &mut Round,
     heartbeat: &Heartbeat,
@@ -129,14 +130,15 @@ fn fence(round: &mut Round, broker: &Broker) {
 
 fn unfence(round: &mut Round, broker: &Broker) {
     if broker.fenced {
-        // A broker that was fenced during its controlled shutdown, and is back, no longer shuts down.
+        // A broker that was fenced during its controlled shutdown and has returned is no longer shutting down.
         let shutting_down = broker.shutting_down.map(|_| false);
         accept(round, BrokerChange { fenced: Some(false), shutting_down, ..BrokerChange::of(broker.id, broker.epoch) });
         elections::elect_returned(round, broker.id);
     }
 }
 
-/// Other replicas lead from now on, as far as there are others; what is left is tried again with each heartbeat.
+/// Moves the broker's leaderships to other replicas where there are any. The remaining ones are retried on each
+/// heartbeat.
 fn begin_shutdown(round: &mut Round, broker: &Broker) {
     if broker.shutting_down.is_none() {
         accept(round, BrokerChange { shutting_down: Some(true), ..BrokerChange::of(broker.id, broker.epoch) });
@@ -144,7 +146,7 @@ fn begin_shutdown(round: &mut Round, broker: &Broker) {
     elections::remove_from_isrs(round, broker.id);
 }
 
-/// Notes directories that have failed, or that take no new partitions.
+/// Records directories that have failed or are cordoned (accept no new partitions).
 fn change_directories(round: &mut Round, broker: &Broker, heartbeat: &Heartbeat) {
     let failed = |id: &&KafkaUuid| heartbeat.offline_dirs.contains(id);
     let offline: Vec<KafkaUuid> = broker.log_dirs.iter().filter(failed).copied().collect();

@@ -1,8 +1,8 @@
-//! AlterPartition: what a leader may say about its ISR, and what comes of it (KIP-497, KIP-841, KIP-903).
+//! AlterPartition: validates and applies the ISR changes that leaders propose (KIP-497, KIP-841, KIP-903).
 //!
-//! Invariants: the refusals come in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`), because a
-//! leader acts on which one it gets; a broker that is fenced, shutting down or restarted since the leader heard of it
-//! does not become a member.
+//! Invariants: errors are checked in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`), because a
+//! leader's reaction depends on which one it gets. A broker that is fenced, is shutting down, or has restarted since
+//! the leader last heard from it does not join the ISR.
 
 use std::collections::BTreeSet;
 
@@ -39,10 +39,10 @@ pub struct AlteredPartition {
     pub partition_epoch: i32,
 }
 
-/// The answer to the leader.
+/// The response to the leader.
 pub type Altered = Result<AlteredPartition, ErrorCode>;
 
-/// Change ISRs.
+/// Changes the ISRs of partitions.
 pub struct AlterPartitions {
     /// The leader of the partitions, and the epoch under which it is registered.
     pub sender: BrokerId,
@@ -51,7 +51,7 @@ pub struct AlterPartitions {
 }
 
 impl ControllerRequest for AlterPartitions {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Result<Vec<Altered>, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -60,8 +60,8 @@ impl ControllerRequest for AlterPartitions {
     }
 }
 
-/// Decides one proposal of `sender`. `NewLeaderElected` comes with a record: the proposal was accepted, and completed a
-/// reassignment that leaves the sender out.
+/// Decides one proposal from `sender`. `NewLeaderElected` still produces a record: the proposal was accepted, and
+/// completed a reassignment that removes the sender.
 fn alter(round: &mut Round, sender: BrokerId, request: &AlterPartition) -> Altered {
     let mut plan = round.plan(request.topic, request.index)?;
     let topic = plan.topic;
@@ -94,7 +94,7 @@ fn check(
     request: &AlterPartition,
 ) -> Result<(), ErrorCode> {
     let refuse_if = |bad: bool, code: ErrorCode| if bad { Err(code) } else { Ok(()) };
-    // The sender knows a newer partition than this controller: another controller is the active one.
+    // The sender has newer partition state than this controller, so another controller must be active.
     let ahead = request.leader_epoch > partition.leader_epoch || request.partition_epoch > partition.partition_epoch;
     refuse_if(ahead, ErrorCode::NotController)?;
     let unchecked = sabotage::on(sabotage::PartitionEpochUnchecked);

@@ -1,7 +1,7 @@
-//! Takes completed jobs out of the image, once a broker has stored them in the archive topic (decision 31).
+//! Removes completed jobs from the image once a broker has stored them in the archive topic (decision 31).
 //!
-//! Invariant: what is derived from jobs stays as it was: the newest id, and each topic's key generation and newest
-//! erasure. Pure.
+//! Invariant: the state derived from jobs does not change: the newest job id, and each topic's key generation and
+//! newest erasure. Pure.
 
 use crate::controller::round::{ControllerRequest, Round};
 use crate::mirror_notes::MirroredTopic;
@@ -9,12 +9,12 @@ use ottla_base::error::ApiError;
 use ottla_image::jobs::{JobState, is_summary};
 use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind};
 
-/// The controller's note with the id up to which the archive has all jobs.
+/// The controller note that holds the id up to which all jobs are archived.
 const NOTE: (&str, &str) = ("orders", "archived");
-/// Its note with the ids of the jobs that mirrors have repeated.
+/// The controller note that holds the ids of the jobs that mirrors have repeated from their source.
 const REPEATED: &str = "mirror.orders";
 
-/// The archive topic has all jobs up to this id.
+/// Reports that the archive topic contains all jobs up to this id.
 pub struct ArchiveJobs(pub u32);
 
 /// The id up to which the archive topic has all jobs; 0 if there is no archive.
@@ -43,7 +43,7 @@ impl ControllerRequest for ArchiveJobs {
     }
 }
 
-/// Notes that a job repeats one of a mirror's source, or forgets that.
+/// Returns the record that marks a job as repeating a job of a mirror's source, or that clears the mark.
 pub(super) fn repeated_job(id: u32, is_noted: bool) -> MetadataRecord {
     let name = REPEATED.to_owned();
     let key = id.to_string();
@@ -58,11 +58,12 @@ fn is_repeated(image: &ClusterImage, id: u32) -> bool {
 fn archived(image: &ClusterImage, state: &JobState, up_to: u32) -> Option<ClusterRecord> {
     let job = &state.order;
     let topic = image.topics.by_id(state.order.topic);
-    // A mirror's source still has the records unless the job is its own, and so has a tier that was not reached.
+    // A mirror's source still has the records unless the job originated there, and so does a tier that could not be
+    // reached.
     let is_mirror = topic.and_then(|topic| MirroredTopic::of(image, topic)).is_some_and(|it| it.is_closed());
     let is_mirror = is_mirror && !is_repeated(image, job.id) && !is_summary(job);
     let is_in_tier = state.tier.as_ref().is_some_and(|it| it.is_given_up) && image.tier.has_runs(job.topic);
-    // A later job that stays in the image does not tell a log that it lacks this one.
+    // A later job that stays in the image does not let a log detect that it has missed this one.
     let newest = image.orders.of_topic(job.topic).rfind(|it| it.order.kind == job.kind && it.order.id <= up_to);
     let is_needed = (topic.is_some() || job.topic.is_zero()) && newest.is_some_and(|it| it.order.id == job.id);
     let keeps_summary = is_needed || job.id == image.orders.latest();

@@ -1,7 +1,7 @@
-//! Jobs to erase records and to change keys: taking one, and the reports that complete it (decision 31).
+//! Erasure and key management jobs: accepting a job, and the reports that complete it (decision 31).
 //!
-//! Invariants: every request may be repeated. A job is complete when every registered broker has reported it, and
-//! the tier if it is used. The first report of a node stands. Pure.
+//! Invariants: every request is idempotent. A job is complete when it has been reported by every registered broker, and
+//! by tiered storage if that is in use. Only a node's first report counts. Pure.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use ottla_image::record::MetadataRecord;
 use ottla_image::tier_notes::TierNote;
 use ottla_image::topics::Topic;
 
-/// The most record keys in open jobs: 32 MB of hashes in the image of every node.
+/// The maximum number of record keys in open jobs, which is 32 MB of hashes in every node's image.
 const OPEN_KEYS_MAX: usize = 2_000_000;
 
-/// A job before it has an id.
+/// A job that has not been assigned an id yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NewJob {
     pub action: JobAction,
@@ -35,11 +35,11 @@ pub struct NewJob {
     pub ends: Vec<(Offset, LeaderEpoch)>,
 }
 
-/// What a broker asks of the controller about jobs.
+/// A job-related request from a broker to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum JobRequest {
     Give(NewJob),
-    /// Without a node, it is the report of the tier.
+    /// A completion report. If `node` is `None`, it is the report for tiered storage.
     Report {
         id: u32,
         node: Option<BrokerId>,
@@ -47,7 +47,7 @@ pub enum JobRequest {
     },
 }
 
-/// An [`JobRequest`] with the time. The answer is the id of the job.
+/// A [`JobRequest`] with the current time. The response is the job id.
 pub struct ChangeJobs {
     pub request: JobRequest,
     pub now_ms: WallMillis,
@@ -81,7 +81,8 @@ pub fn awaited_by(state: &JobState, image: &ClusterImage) -> (Vec<BrokerId>, boo
     (brokers.collect(), state.tier.is_none() && has_bucket(image))
 }
 
-/// True if the cluster has used a bucket, or has found one under its id that another owns, as after an import.
+/// True if the cluster has used a bucket, or has found one under its cluster id that another cluster owns, as happens
+/// after an import.
 pub fn has_bucket(image: &ClusterImage) -> bool {
     image.tier.is_used() || image.tier.owner.other.is_some_and(|generation| generation > 0)
 }
@@ -99,7 +100,7 @@ fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, Api
         JobAction::RetireDeleted => JobKind::RetireDeleted,
     };
     if kind == JobKind::RetireDeleted {
-        // A broker may carry it out weeks later, and must spare what was deleted since.
+        // A broker may run the job weeks later, and must not touch topics that were deleted since.
         hashes = image.topics.deletions().map(|id| id.0).collect();
     }
     hashes.sort_unstable();
@@ -136,8 +137,9 @@ fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, Api
     Ok(id)
 }
 
-/// A recovery may have lost jobs that logs and key rings remember by their ids, and would take a new one for done.
-/// So ids then continue at the controller's epoch, which a recovery raises above all that was.
+/// Returns the next job id. A recovery may have lost jobs whose ids logs and key rings still remember, so they would
+/// treat a new job with such an id as done. After a recovery, ids therefore continue from the controller epoch, which
+/// the recovery raises above all earlier values.
 fn next_id(image: &ClusterImage) -> u32 {
     let is_recovered = History::of(image).is_some_and(|history| !history.recoveries.is_empty());
     let least = if is_recovered { image.index.controller_epoch.unsigned_abs() } else { 0 };
@@ -145,9 +147,9 @@ fn next_id(image: &ClusterImage) -> u32 {
     least.max(image.orders.latest().max(adopted) + 1)
 }
 
-/// True if each partition's end comes from its current leader: a deposed one does not know all records.
+/// True if each partition's log end comes from its current leader. A former leader does not know all records.
 fn are_current(ends: &[(Offset, LeaderEpoch)], topic: &Topic, image: &ClusterImage) -> bool {
-    // A mirror has the epochs of its source.
+    // A mirrored topic uses the leader epochs of its source.
     let is_mirror = MirroredTopic::of(image, topic).is_some_and(|mirrored| mirrored.is_closed());
     let mut pairs = topic.partitions.iter().zip(ends);
     ends.len() == topic.partitions.len() && (is_mirror || pairs.all(|(it, (_, epoch))| it.leader_epoch == *epoch))

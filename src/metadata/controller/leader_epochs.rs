@@ -25,7 +25,8 @@ impl EpochRaise {
         if is_supported { EpochRaise::Jump } else { EpochRaise::Steps }
     }
 
-    /// The records that raise a partition's leader epoch to `epoch`; none if it is there. The caller limits them.
+    /// Returns the records that raise a partition's leader epoch to `epoch`, or none if it is already that high. The
+    /// caller limits their number.
     pub(super) fn records(
         self,
         topic: &Topic,

@@ -1,8 +1,8 @@
-//! Changes of the tier's manifest other than uploads: indexes, notes, and the adoption of a newer manifest.
+//! Changes to the tiered storage manifest other than uploads: indexes, notes, and the adoption of a newer manifest.
 //!
-//! Invariants: an index replaces only the version that it was made from, and takes a pack out of the image only with
-//! all its runs. Records are adopted only while the cluster may not write to the bucket, so no upload races with them.
-//! A request is accepted whole or not at all. Pure.
+//! Invariants: an index replaces only the version that it was built from, and removes a pack from the image only
+//! together with all its runs. Records are adopted only while the cluster may not write to the bucket, so no upload
+//! races with them. A request is accepted or rejected as a whole. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,25 +25,26 @@ use ottla_image::tier::{
 use ottla_image::tier_notes::{TierNote, TierStanding};
 use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, replay_records};
 
-/// One round has at most about so many records that raise a leader epoch by one.
+/// The approximate maximum number of records in one round that raise a leader epoch by one.
 const EPOCH_STEPS_MAX: usize = 100_000;
 
-/// What tier maintenance asks of the controller.
+/// A request from tier maintenance to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ManifestChange {
     Notes(Vec<(TierNote, i64)>),
     /// Adds the records that were removed, and the packs that were rewritten, to the counts of each open job.
     Tally(Vec<(u32, u64, u64)>),
-    /// Each of these packs holds nothing that a job up to this one removes.
+    /// Each of these packs contains nothing that the jobs up to the given id remove.
     Searched(Vec<(PackId, u32)>),
     Index(Box<IndexCommit>),
-    /// Replaces the claim, if it still is `before`. A cluster that becomes the owner starts a new history.
+    /// Replaces the bucket ownership claim if it still equals `before`. A cluster that becomes the owner starts a new
+    /// history.
     Standing {
         before: TierOwner,
         after: TierOwner,
         standing: TierStanding,
     },
-    /// An encoded list of records that bring the state that an adoption carries over up to date.
+    /// An encoded list of records that update the state carried over by an adoption.
     Adopt(Vec<u8>),
 }
 
@@ -51,14 +52,17 @@ pub enum ManifestChange {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct IndexCommit {
     pub number: u32,
-    /// The version that it was made from.
+    /// The version that the new one was built from.
     pub before: Option<IndexSummary>,
-    /// Its pack is begun, unless it is that of `before`. `None` if nothing is left of the index.
+    /// The new version. Its pack is in the begun state, unless it is the pack of `before`. `None` if nothing is left of
+    /// the index.
     pub after: Option<IndexSummary>,
-    /// The packs that it lists from now on: committed ones from the image, and begun ones that were written for it.
+    /// The packs that the index lists from now on: committed packs from the image (`taken`), and begun packs that were
+    /// written for it (`written`).
     pub taken: Vec<PackId>,
     pub written: Vec<PackId>,
-    /// The packs that it no longer lists, each with its job, topics and bytes. They wait in the image for deletion.
+    /// The packs that the index no longer lists, each with its job, topics and bytes. They stay in the image until they
+    /// are deleted.
     pub dead: Vec<(PackId, u32, u64, u32)>,
     pub spans: Vec<SpanChange>,
 }
@@ -67,9 +71,9 @@ pub struct IndexCommit {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SpanChange {
     pub id: TopicIdPartition,
-    /// The log had a span when the version was made.
+    /// True if the log had a span when the version was built.
     pub had_span: bool,
-    /// The changes among the runs that were in the index already.
+    /// The changes to the runs that were already in the index.
     pub bytes: i64,
     pub runs: i64,
     pub first: Option<FirstRun>,
@@ -110,8 +114,8 @@ impl ControllerRequest for ManifestChange {
     }
 }
 
-/// True for the delayed request of a former keeper. If the time went back, the cluster would take its own newest
-/// restore point for that of a later copy, and give up the bucket.
+/// True for a delayed request from a former tier maintainer. If the recorded time moved backwards, the cluster would
+/// mistake its own newest restore point for that of a later copy of the cluster, and give up the bucket.
 fn is_outdated(image: &ClusterImage, (note, value): (TierNote, i64)) -> bool {
     note == TierNote::PointMs && note.get(image).is_some_and(|last_ms| value < last_ms)
 }
@@ -143,7 +147,8 @@ fn change_standing(round: &Round, after: TierOwner, standing: TierStanding) -> V
     records
 }
 
-/// Starts a leader epoch above those in the tier for every tiered partition. Its leader then compares its log with it.
+/// Raises the leader epoch of every tiered partition above the epochs in tiered storage. The leader then compares its
+/// log with the tier.
 fn new_epochs(image: &ClusterImage, raise: EpochRaise) -> Vec<ClusterRecord> {
     let tiered: Vec<_> = image.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered).collect();
     let steps_max = (EPOCH_STEPS_MAX / tiered.len().max(1)).max(1);
@@ -225,7 +230,7 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
     Ok(records)
 }
 
-/// The start and the new span of a log; `None` if its runs in the index have been deleted meanwhile.
+/// Returns a log's start offset and new span, or `None` if its runs in the index have been deleted in the meantime.
 fn changed_span(
     image: &ClusterImage,
     number: u32,

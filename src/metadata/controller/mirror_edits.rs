@@ -1,7 +1,7 @@
-//! Changes of a mirror that came after the exported [`super::mirrors::MirrorChange`] was frozen, chiefly the failback.
+//! Mirror changes that were added after the exported [`super::mirrors::MirrorChange`] was frozen, mainly failback.
 //!
-//! Invariants: every change may be repeated. A topic fails back only to a cluster that has stopped it later than this
-//! one did. Pure.
+//! Invariants: every change is idempotent. A topic fails back only to a cluster that cut it over later than this one
+//! did. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,22 +20,24 @@ use ottla_image::record::MetadataRecord;
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
-/// One such change.
+/// A change to a mirror.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MirrorEdit {
-    /// Forgets that these topics were stopped and then deleted here, so that they are copied again.
+    /// Forgets that these topics were cut over and then deleted here, so that they are copied again.
     Forget(Vec<String>),
-    /// Closes those of the topics that the source has copied from here, all or none, and begins their failback.
+    /// Makes those of the topics that the source has copied from this cluster read-only, all or none, and starts their
+    /// failback.
     FailBack(Vec<TakenTopic>),
-    /// Moves the failbacks of these topics from the first phase to the second.
+    /// Advances the failbacks of these topics from the first given phase to the second.
     Advance(Vec<String>, FailbackPhase, FailbackPhase),
-    /// All replicas of these partitions are truncated.
+    /// Reports that all replicas of these partitions have been truncated.
     Truncated(Vec<(String, Vec<PartitionIndex>)>),
-    /// Repeats an erasure of the source, at this time.
+    /// Repeats an erasure job of the source, at the given time.
     Erase(NewJob, WallMillis),
-    /// Stores credentials, and deletes those of the other users and mechanisms.
+    /// Stores the credentials in the first list, and deletes those of the users and mechanisms in the second.
     Users(Vec<UserCredential>, Vec<(String, i8)>),
-    /// These partitions differ from the source before its stop offset, so a failback saves and truncates all of them.
+    /// These partitions diverge from the source before its cutover offset, so a failback saves and truncates them
+    /// entirely.
     DivergedEntirely(Vec<(String, Vec<PartitionIndex>)>),
 }
 
@@ -106,7 +108,8 @@ impl ControllerRequest for EditMirror {
     }
 }
 
-/// The records that begin a failback; none for a topic that is a mirror already, or is not the source's original.
+/// Returns the records that start a failback. There are none for a topic that is already a mirror, or that is not the
+/// original of the source's topic.
 fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec<MetadataRecord>, ApiError> {
     let name = &taken.name;
     let Some(topic) = image.topics.by_name(name).filter(|it| it.id.0 == taken.source_id) else { return Ok(Vec::new()) };

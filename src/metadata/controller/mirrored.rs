@@ -1,4 +1,4 @@
-//! What the requests of clients mean for a topic that is a mirror. Pure.
+//! How client requests affect a mirrored topic. Pure.
 
 use crate::controller::round::Round;
 use crate::mirror_notes::MirroredTopic;
@@ -6,13 +6,14 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_image::record::MetadataRecord;
 use ottla_image::topics::Topic;
 
-/// The record that goes with the deletion of a topic. While its mirror exists, a stopped one is remembered.
+/// Returns the record that accompanies the deletion of a mirrored topic. A topic that was cut over is remembered as
+/// long as its mirror exists.
 pub fn on_deletion(round: &Round, topic: &Topic) -> Option<MetadataRecord> {
     let note = MirroredTopic::of(round.image(), topic)?;
     (note.is_closed() || note.mirror.is_empty()).then(|| MirroredTopic::record(&topic.name, None))
 }
 
-/// Refuses to add partitions to a topic that has those of its source.
+/// Rejects adding partitions to a mirrored topic, whose partitions follow its source.
 pub fn check_not_mirrored(round: &Round, topic: &Topic) -> Result<(), ApiError> {
     let Some(note) = MirroredTopic::of(round.image(), topic).filter(MirroredTopic::is_closed) else { return Ok(()) };
     let why =

@@ -1,12 +1,13 @@
-//! Changes of mirrors: the orders of users, and what brokers have learnt of a source (decision 28).
+//! Changes to mirrors: requests from users, and what brokers have learned about a source cluster (decision 28).
 //!
 //! ```text
 //! MIRRORING <─> PAUSED ──stop──> STOPPING ──all together, under a new leader epoch──> STOPPED
 //!     ^─────────────resume──────────┘
 //! ```
 //!
-//! Invariants: a topic is a mirror from its creation on, and after its stop only by a failback. Its leader epochs begin
-//! above the source's, and the producer ids of this cluster far above. Every change may be repeated. Pure.
+//! Invariants: a topic is a mirror from its creation, and after its cutover becomes one again only through a failback.
+//! Its leader epochs start above the source's, and this cluster's producer ids far above the source's. Every change is
+//! idempotent. Pure.
 
 use std::collections::BTreeMap;
 
@@ -34,12 +35,13 @@ use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 use ottla_image::topics::Topic;
 
-/// How far a leader epoch is put above the source's. It stays close, since Kafka has to pass it on a way back.
+/// How far a leader epoch is set above the source's. The gap stays small, because Kafka has to exceed it when migrating
+/// back.
 pub const MIRROR_EPOCH_LEAD: LeaderEpoch = 10;
-/// The highest epoch of a source that is followed, so that later elections cannot overflow.
+/// The highest source epoch that a mirror follows, so that later elections cannot overflow the epoch.
 const SOURCE_EPOCH_MAX: LeaderEpoch = LeaderEpoch::MAX / 2;
 
-/// A change of one mirror. Topics are known by name, and `None` is all of them.
+/// A change to one mirror. Topics are identified by name, and `None` means all topics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MirrorChange {
     Define {
@@ -48,7 +50,7 @@ pub enum MirrorChange {
         is_new: bool,
     },
     Start(TopicPatterns),
-    /// `state` is neither `Stopped` nor `Failed`.
+    /// Requests a state change. `state` must be neither `Stopped` nor `Failed`.
     Order {
         topics: Option<Vec<String>>,
         state: MirrorState,
@@ -56,19 +58,19 @@ pub enum MirrorChange {
     },
     Recover(Option<Vec<String>>),
     Delete,
-    /// Creates these topics, or adds the partitions that they lack. The answer names those that it refuses.
+    /// Creates these topics, or adds their missing partitions. The response lists the topics that were rejected.
     Adopt(Vec<SourceTopic>),
-    /// Puts leader epochs of partitions at this one or above.
+    /// Raises the leader epochs of partitions to at least the given values.
     RaiseEpochs(Vec<(String, PartitionIndex, LeaderEpoch)>),
-    /// A batch of this producer is to be stored.
+    /// Announces that a batch from this producer is about to be stored.
     AvoidProducer(ProducerId),
-    /// Notes failures of the topic with this id, or ends them.
+    /// Records or clears failures of the topic with this id.
     Fail {
         topic: u128,
         failures: BTreeMap<PartitionIndex, Option<MirrorFailure>>,
     },
     CaughtUp(Vec<(String, WallMillis)>),
-    /// Makes all stopping topics writable. Each has the ends of its partitions.
+    /// Makes all topics in cutover writable. `ends` holds the end offsets of each topic's partitions.
     Promote {
         ends: BTreeMap<String, Vec<Offset>>,
         is_forced: bool,
@@ -78,28 +80,28 @@ pub enum MirrorChange {
     Copies(Vec<String>),
 }
 
-/// A topic as the source has it.
+/// A topic as it exists on the source cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourceTopic {
     pub name: String,
     pub id: u128,
-    /// Of each partition.
+    /// The leader epoch of each partition.
     pub epochs: Vec<LeaderEpoch>,
     pub factor: usize,
-    /// Only for a new topic.
+    /// Used only when the topic is created.
     pub settings: BTreeMap<String, String>,
 }
 
-/// A [`MirrorChange`], with what is drawn and read from the clock for it.
+/// A [`MirrorChange`], with the random id and the current time that it needs.
 pub struct ChangeMirror {
     pub mirror: String,
     pub change: MirrorChange,
-    /// Topics that cannot have the id of their source get ids from this one on.
+    /// Topics that cannot use the id of their source get consecutive ids starting at this one.
     pub fresh_id: TopicId,
     pub now_ms: WallMillis,
 }
 
-/// Topics, each with a sentence if it was refused.
+/// Topic names, each with an error message if the topic was rejected.
 pub type MirrorOutcome = Vec<(String, Option<String>)>;
 
 impl ControllerRequest for ChangeMirror {
@@ -224,7 +226,8 @@ impl MirrorRound<'_> {
         Ok(failed.into_iter().map(|(name, _)| (name, None)).collect())
     }
 
-    /// Replaces a topic by an empty one in one step, so that it stays in its stop, and no client takes its name.
+    /// Atomically replaces a topic with an empty one, so that it remains part of its cutover and no client can take its
+    /// name.
     fn renew(&mut self, note: &MirroredTopic, fresh_id: TopicId, now_ms: WallMillis) {
         let image = self.round.image();
         let Some(topic) = image.topics.by_id(KafkaUuid(note.id)) else { return };
@@ -238,7 +241,7 @@ impl MirrorRound<'_> {
         let erasures = Vec::from_iter(image.orders.of_topic(topic.id).map(|it| it.order.clone()));
         let removal = MetadataRecord::RemoveTopic { id: topic.id };
         self.round.accept(vec![removal, MirroredTopic::record(&source.name, None)]);
-        // If this is refused, the topic is found at the source again.
+        // If the creation is rejected, the topic is later rediscovered on the source.
         let records = self.creation(&source, (note.state, note.is_forced), fresh_id, now_ms).unwrap_or_default();
         self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect());
         let Some(topic) = self.round.image().topics.by_name(&source.name).map(|topic| topic.id.0) else { return };
@@ -307,7 +310,7 @@ impl MirrorRound<'_> {
     ) -> Result<Vec<MetadataRecord>, ApiError> {
         let image = self.round.image();
         let mirror = self.name.to_owned();
-        // A broker that was away may still have a log under the id of a deleted topic.
+        // A broker that was unavailable may still have a log under the id of a deleted topic.
         let own = KafkaUuid(source.id);
         let is_free = !own.is_zero() && image.topics.by_id(own).is_none() && !image.topics.was_deleted(own);
         let id = if is_free { own } else { fresh_id };
@@ -342,7 +345,7 @@ impl MirrorRound<'_> {
         missing.zip(placed).map(|(index, replicas)| new_partition(image, topic.id, index, replicas, false)).collect()
     }
 
-    /// The mirror requests again what does not fit into one round.
+    /// Raises leader epochs. The mirror repeats its request for whatever does not fit into one round.
     fn raise_epochs(&mut self, epochs: Vec<(String, PartitionIndex, LeaderEpoch)>) {
         let image = self.round.image();
         let mut records = Vec::new();
@@ -404,7 +407,7 @@ impl MirrorRound<'_> {
         Ok(ends.keys().map(|name| (name.clone(), None)).collect())
     }
 
-    /// Those of the named topics that are not stopped.
+    /// Returns those of the named topics that have not been cut over.
     fn closed(&self, names: Option<Vec<String>>) -> Vec<(String, MirroredTopic)> {
         let mut names = names;
         names.iter_mut().for_each(|names| names.sort_unstable());
@@ -432,13 +435,14 @@ impl MirrorRound<'_> {
     }
 }
 
-/// The most replicas that a new copy can get now.
+/// Returns the maximum replication factor that a new mirrored topic can currently get.
 pub fn brokers_for_copies(image: &ClusterImage) -> usize {
     let draining = draining(image);
     image.brokers.iter().filter(|it| it.takes_partitions() && !draining.contains(&it.id)).count()
 }
 
-/// Moves the producer ids of this cluster far above one of a source, unless they are there.
+/// Moves this cluster's producer ids far above the source's producer id `mirrored`, unless they are already clear of
+/// it.
 pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
     let mut space = ProducerIdSpace::of(round.image());
     let next = round.image().producer_ids;
@@ -453,7 +457,7 @@ pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
     );
 }
 
-/// Begins a new partition in an epoch above that of its source.
+/// Starts a new partition at a leader epoch above that of its source.
 fn ahead_of(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord {
     if let MetadataRecord::Partition { index, registration, .. } = &mut record {
         let of_source = source.epochs.get(*index as usize).map_or(0, |epoch| (*epoch).clamp(0, SOURCE_EPOCH_MAX));

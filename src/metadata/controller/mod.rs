@@ -1,6 +1,6 @@
 //! The active controller: the rules by which it changes the cluster, and its tasks.
 //!
-//! One file for each kind of change: it holds the requests and their rules. A request waits in the `queue`; the
+//! Each kind of change has one file, which holds its requests and their rules. A request waits in the `queue`, and the
 //! `round_loop` decides it as part of a `round`.
 
 pub mod acls;

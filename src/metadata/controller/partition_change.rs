@@ -1,11 +1,11 @@
-//! The one way a partition changes: a plan goes in, what the rules make of it comes out.
+//! The single code path that changes a partition: it takes a plan and produces the change that the rules allow.
 //!
-//! Fencing, unfencing, AlterPartition, reassignments, elections and failed directories all end here, so that each rule
-//! exists once (Kafka's `PartitionChangeBuilder`). The order: complete a reassignment, find the eligible leaders
-//! (KIP-966), elect, write down what differs.
+//! Fencing, unfencing, AlterPartition, reassignments, elections and directory failures all go through here, so that
+//! each rule is implemented once (Kafka's `PartitionChangeBuilder`). The steps are: complete a reassignment, compute
+//! the eligible leader replicas (KIP-966), elect a leader, and record the differences.
 //!
-//! Invariants of what comes out: ISR and ELR are disjoint parts of the replicas; a leader is in the ISR; the ELR is
-//! empty while the ISR has enough members; an ISR becomes empty only with eligible leader replicas on. Pure.
+//! Invariants of the result: the ISR and the ELR are disjoint subsets of the replicas; a leader is in the ISR; the ELR
+//! is empty while the ISR has enough members; an ISR becomes empty only if eligible leader replicas are enabled. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,18 +20,20 @@ use ottla_image::topics::Topic;
 /// Which replicas an election may choose (`ElectionType`, KIP-460).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Election {
-    /// The first replica if it is in sync; else the leader stays if it can; else any replica in sync.
+    /// Elects the first replica if it is in sync. Otherwise keeps the leader if possible, or else elects any in-sync
+    /// replica.
     Preferred,
-    /// The leader stays if it can; else the first replica in sync.
+    /// Keeps the leader if possible, or else elects the first in-sync replica.
     Online,
-    /// As `Online`; if no replica is in sync, the first one on an active broker, whatever records it has.
+    /// Like `Online`, but if no replica is in sync, elects the first one on an active broker, regardless of which
+    /// records it has.
     Unclean,
 }
 
 /// The rules for elections in one topic, which follow from its settings and the features of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ElectionRules {
-    /// `min.insync.replicas`, but no more than the topic has replicas.
+    /// `min.insync.replicas`, capped at the topic's replication factor.
     pub min_isr: usize,
     /// `eligible.leader.replicas.version` is 1 or higher.
     pub elr: bool,
@@ -39,11 +41,11 @@ pub struct ElectionRules {
     pub unclean: bool,
 }
 
-/// The wanted state of a partition, before the rules turn it into a change. A new plan changes nothing.
+/// The desired state of a partition, before the rules turn it into a change. A newly created plan changes nothing.
 pub struct Plan<'a> {
     pub topic: &'a Topic,
     pub index: PartitionIndex,
-    /// The partition as it is.
+    /// The current state of the partition.
     pub before: &'a PartitionRegistration,
     pub rules: ElectionRules,
     pub replicas: Vec<BrokerId>,
@@ -90,18 +92,18 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The replica of `broker` is in `directory` from now on.
+    /// Assigns the replica on `broker` to `directory`.
     pub fn put(&mut self, broker: BrokerId, directory: KafkaUuid) {
         self.directories.insert(broker, directory);
     }
 
-    /// `broker` leaves the ISR, and must not lead.
+    /// Removes `broker` from the ISR and excludes it from leadership.
     pub fn leave(&mut self, broker: BrokerId) {
         self.isr.retain(|id| *id != broker);
         self.leaving = Some(broker);
     }
 
-    /// The record of what changes; `None` if nothing does.
+    /// Returns the record that describes the change, or `None` if nothing changes.
     pub fn decide(mut self, brokers: &Brokers) -> Option<MetadataRecord> {
         self.complete_reassignment();
         let mut elr = self.eligible();
@@ -110,7 +112,7 @@ impl<'a> Plan<'a> {
         if winner.id != self.before.leader {
             change.leader = Some(winner.id);
         } else if self.before.replicas.iter().any(|id| !self.replicas.contains(id)) {
-            // A broker that lost its replica must notice: its fetches carry the old epoch.
+            // Bump the leader epoch so that a broker that lost its replica notices: its fetches carry the old epoch.
             change.leader = Some(winner.id);
         }
         if let Some(id) = winner.id.filter(|id| winner.unclean || elr.contains(id)) {
@@ -128,8 +130,8 @@ impl<'a> Plan<'a> {
         (change != PartitionChange::default()).then_some(MetadataRecord::PartitionChange { topic, index, change })
     }
 
-    /// Ends a reassignment whose new replicas are in sync. Where the factor shrinks all of the target must be, so that
-    /// completing it does not make the ISR smaller than waiting would.
+    /// Completes a reassignment whose new replicas are in sync. If the replication factor shrinks, all target replicas
+    /// must be in sync, so that completing it does not leave a smaller ISR than waiting would.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -149,8 +151,9 @@ impl<'a> Plan<'a> {
         self.removing.clear();
     }
 
-    /// The replicas outside the ISR that have everything below the high watermark: it does not move while the ISR is
-    /// too small, so those that leave a small one stay eligible. Those of an empty ISR outlast the feature itself.
+    /// Returns the replicas outside the ISR that have every record below the high watermark. The high watermark does
+    /// not advance while the ISR is too small, so replicas that leave such an ISR stay eligible. If the ISR is empty,
+    /// they stay eligible even after the ELR feature is disabled.
     fn eligible(&self) -> Vec<BrokerId> {
         if sabotage::on(sabotage::EligibleForgotten) {
             return Vec::new();
@@ -198,7 +201,7 @@ impl<'a> Plan<'a> {
         Winner { id, unclean: id.is_some() }
     }
 
-    /// The leader that a partition just lost is remembered until it has one again.
+    /// Remembers the leader that a partition has just lost, until it has a leader again.
     fn last_known(&self, leader: Option<Option<BrokerId>>) -> Option<Vec<BrokerId>> {
         let remembered = !self.before.last_known_elr.is_empty();
         match (leader, self.before.leader) {
@@ -208,7 +211,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Where the replica of `broker` is, or will be.
+    /// Returns the directory that holds, or will hold, the replica on `broker`.
     fn directory(&self, broker: BrokerId, brokers: &Brokers) -> KafkaUuid {
         let default = || brokers.by_id(broker).map_or(directory::UNASSIGNED, |broker| broker.default_directory());
         self.directories.get(&broker).copied().unwrap_or_else(default)
@@ -222,7 +225,8 @@ impl<'a> Plan<'a> {
         change.adding = differing(&self.before.adding, self.adding);
         change.removing = differing(&self.before.removing, self.removing);
         change.elr = differing(&self.before.elr, elr);
-        // Without eligible leaders the last member of an ISR stays in it: no other is known to have everything.
+        // Without eligible leader replicas, the last member of an ISR stays in it, because no other replica is known to
+        // have all records.
         if self.rules.elr || !self.isr.is_empty() {
             change.isr = differing(&self.before.isr, self.isr);
         }
@@ -235,7 +239,7 @@ fn differing<T: PartialEq>(before: &Vec<T>, after: Vec<T>) -> Option<Vec<T>> {
     (*before != after).then_some(after)
 }
 
-/// `ids` but for those that are `gone`, in the same order.
+/// Returns `ids` without those in `gone`, in the same order.
 pub fn without(ids: &[BrokerId], gone: &[BrokerId]) -> Vec<BrokerId> {
     ids.iter().copied().filter(|id| !gone.contains(id)).collect()
 }

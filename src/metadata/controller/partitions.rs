@@ -1,7 +1,7 @@
-//! New partitions: adding some to a topic (CreatePartitions), and what that shares with creating a topic.
+//! Adding partitions to a topic (CreatePartitions), and the logic that this shares with topic creation.
 //!
-//! Sentences are Kafka's (`ReplicationControlManager`), because the tools print them. Pure, but for the
-//! [`MutationQuota`] that a request brings along: it is not in the image, so replay never sees it.
+//! Error messages match Kafka's (`ReplicationControlManager`), because the tools print them. Pure, except for the
+//! [`MutationQuota`] that a request carries: it is not in the image, so replay never sees it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,20 +20,20 @@ use ottla_image::partitions::PartitionRegistration;
 use ottla_image::partitions::directory::UNASSIGNED;
 use ottla_image::record::MetadataRecord;
 
-/// Most partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
+/// The maximum number of partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
-/// How many partitions the sender of a request may still create or delete (KIP-599); by default any number.
+/// How many partitions the sender of a request may still create or delete (KIP-599). Unlimited by default.
 #[derive(Clone, Default)]
 pub struct MutationQuota(Option<Arc<dyn Fn(usize) -> bool + Send + Sync>>);
 
 impl MutationQuota {
-    /// `take` gets a number of partitions; it counts them, or returns false if the quota is exceeded.
+    /// `take` receives a number of partitions and charges them to the quota, or returns false if the quota is exceeded.
     pub fn new(take: impl Fn(usize) -> bool + Send + Sync + 'static) -> MutationQuota {
         MutationQuota(Some(Arc::new(take)))
     }
 
-    /// Counts partitions that are about to be created or deleted, or refuses them.
+    /// Charges partitions that are about to be created or deleted to the quota, or rejects them.
     pub fn take(&self, partitions: usize) -> Result<(), ApiError> {
         match &self.0 {
             Some(take) if !take(partitions) => Err(ErrorCode::ThrottlingQuotaExceeded.into()),
@@ -42,28 +42,28 @@ impl MutationQuota {
     }
 }
 
-/// A topic to grow, as CreatePartitions asks for it.
+/// A topic to add partitions to, as specified in a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Growth {
     pub topic: String,
-    /// Partitions the topic shall have in the end.
+    /// The desired total number of partitions.
     pub count: i32,
     /// Replicas of the new partitions, if the client chose them.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// Add partitions to topics.
+/// Adds partitions to topics.
 pub struct CreatePartitions {
     pub growths: Vec<Growth>,
-    /// Chooses the first leaders.
+    /// The seed that selects the initial leaders.
     pub seed: u64,
-    /// Decide only, change nothing.
+    /// Validate the request only, without changing anything.
     pub validate: bool,
     pub quota: MutationQuota,
 }
 
 impl ControllerRequest for CreatePartitions {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -74,7 +74,7 @@ impl ControllerRequest for CreatePartitions {
     }
 }
 
-/// Refuses a CreatePartitions request as a whole if it asks for too many partitions.
+/// Rejects a CreatePartitions request as a whole if it would create too many partitions.
 fn check_growth_total(image: &ClusterImage, growths: &[Growth]) -> Result<(), ApiError> {
     let wanted = |growth: &Growth| {
         let current = image.topics.by_name(&growth.topic).map_or(0, |topic| topic.partitions.len() as i64);
@@ -83,7 +83,7 @@ fn check_growth_total(image: &ClusterImage, growths: &[Growth]) -> Result<(), Ap
     check_count(growths.iter().map(wanted).sum())
 }
 
-/// Refuses a request that asks for too many partitions.
+/// Rejects a request that would create too many partitions.
 pub fn check_count(partitions: i64) -> Result<(), ApiError> {
     if partitions > PARTITIONS_PER_REQUEST_MAX {
         let message = "Excessively large number of partitions per request.";
@@ -148,7 +148,7 @@ fn assigned_growth(
     Ok(assignments.to_vec())
 }
 
-/// Refuses replicas that a client chose and that no partition can have.
+/// Rejects a manual replica assignment that is not valid for any partition.
 pub fn check_assignment(image: &ClusterImage, replicas: &[BrokerId], factor: Option<usize>) -> Result<(), ApiError> {
     let refuse = |why: String| Err(bad_assignment(format!("The manual partition assignment includes {why}")));
     if replicas.is_empty() {
@@ -176,7 +176,7 @@ pub fn check_assignment(image: &ClusterImage, replicas: &[BrokerId], factor: Opt
     }
 }
 
-/// Refuses new replicas that a client chose on brokers that are being emptied.
+/// Rejects a manual assignment that puts new replicas on draining brokers.
 pub fn check_not_draining(image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), ApiError> {
     let Some(id) = draining(image).into_iter().find(|id| replicas.contains(id)) else { return Ok(()) };
     Err(bad_assignment(format!(
@@ -184,13 +184,13 @@ pub fn check_not_draining(image: &ClusterImage, replicas: &[BrokerId]) -> Result
     )))
 }
 
-/// The refusal of replicas that a client chose.
+/// Returns the error for an invalid manual replica assignment.
 pub fn bad_assignment(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
 }
 
-/// The record of a partition whose ISR are those of `replicas` that are active. `assigned`: a client chose the
-/// replicas.
+/// Returns the record for a new partition, whose ISR consists of the active brokers in `replicas`. `assigned` is true
+/// if a client chose the replicas.
 pub fn new_partition(
     image: &ClusterImage,
     topic: TopicId,

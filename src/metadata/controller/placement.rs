@@ -1,12 +1,14 @@
-//! Where the replicas of new partitions go.
+//! Replica placement for new partitions.
 //!
-//! The brokers stand in a ring in which neighbours are of different racks as far as possible. Leaders walk the ring;
-//! followers are the next brokers on it, first those of racks that the partition has the fewest replicas in, and each
-//! time every broker has led once the followers start one place further on, so that the partitions of one leader have
-//! different followers and brokers in racks of one size the same number of replicas. Brokers that are shutting down,
-//! and those that drain, take no partitions or lack a capability, are passed over; fenced and full ones come
-//! last.
-//! Invariants: the same arguments give the same answer; no broker twice in a partition; no fenced leader. Pure.
+//! The brokers are arranged in a ring in which neighbours are in different racks where possible. Leaders are assigned
+//! round-robin along the ring. Followers are the next brokers on the ring, preferring the racks in which the partition
+//! has the fewest replicas. Each time every broker has become a leader once, the followers start one position further
+//! on, so that the partitions of one leader have different followers, and brokers in racks of equal size get the same
+//! number of replicas. Brokers that are shutting down, are draining, accept no partitions or lack a capability are
+//! skipped. Fenced and full brokers are chosen last.
+//!
+//! Invariants: the same arguments give the same result; no broker appears twice in a partition; no leader is fenced.
+//! Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,7 +23,7 @@ use ottla_image::balancing::join_brokers;
 use ottla_image::brokers::Broker;
 use ottla_image::partitions::directory;
 
-/// Chooses `factor` replicas for each of `partitions`, preferred leader first. The error is Kafka's sentence
+/// Chooses `factor` replicas for each of `partitions`, preferred leader first. The error message matches Kafka's
 /// (`StripedReplicaPlacer`).
 pub fn place_in(
     image: &ClusterImage,
@@ -83,7 +85,7 @@ fn is_staying(broker: &Broker) -> bool {
     broker.fenced || broker.shutting_down.is_none()
 }
 
-/// The brokers in an order that takes one of each rack in turn.
+/// Orders the brokers by taking one from each rack in turn.
 fn ring<'a>(brokers: &[&'a Broker]) -> Vec<&'a Broker> {
     let mut racks: BTreeMap<Option<&str>, Vec<&Broker>> = BTreeMap::new();
     for broker in brokers {
@@ -93,7 +95,8 @@ fn ring<'a>(brokers: &[&'a Broker]) -> Vec<&'a Broker> {
     (0..deepest).flat_map(|row| racks.values().filter_map(move |rack| rack.get(row).copied())).collect()
 }
 
-/// The replicas of a topic's partition `index`, whose first is led by the broker at `start` on the ring.
+/// Chooses the replicas of partition `index` of a topic whose first partition is led by the broker at position `start`
+/// on the ring.
 fn one(leaders: &[&Broker], spare: &[&Broker], start: usize, index: usize, wanted: usize) -> Vec<BrokerId> {
     let leader_at = (start + index) % leaders.len();
     let others = leaders.len() - 1;
@@ -108,7 +111,8 @@ fn one(leaders: &[&Broker], spare: &[&Broker], start: usize, index: usize, wante
     chosen.iter().map(|broker| broker.id).collect()
 }
 
-/// Takes `candidates` until `wanted` are chosen: always the first of the racks that have been chosen from the least.
+/// Takes from `candidates` until `wanted` brokers are chosen, always picking the first candidate in the least used
+/// racks.
 fn take_evenly<'a>(chosen: &mut Vec<&'a Broker>, mut candidates: Vec<&'a Broker>, wanted: usize) {
     while chosen.len() < wanted && !candidates.is_empty() {
         let in_rack = |candidate: &Broker| chosen.iter().filter(|broker| broker.rack == candidate.rack).count();

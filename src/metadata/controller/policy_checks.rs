@@ -84,7 +84,8 @@ pub(super) fn check_settings(
 }
 
 /// Validates new policies, and keeps them consistent with the replication factor of a balancing run. A run also raises
-/// the factor of topics that are created while it lasts, so every policy counts, whichever topics exist now.
+/// the factor of topics that are created while it is in progress, so every policy applies, regardless of which topics
+/// exist now.
 fn check_cluster_settings(round: &Round, current: &SettingMap, next: &SettingMap) -> Result<(), ApiError> {
     let factor = run_factor_in(next).filter(|factor| *factor > 1);
     let is_new_factor = factor.is_some() && factor != run_factor_in(current);

@@ -1,9 +1,9 @@
-//! Probes of brokers that may be gone, so that they are fenced before their sessions have expired.
+//! Probes brokers that may have crashed, so that they are fenced before their sessions expire.
 //!
-//! When a process ends, its connections close and nothing listens on its port. So the controller connects to each
+//! When a process exits, its connections close and nothing listens on its port. So the controller connects to each
 //! broker whose connection closed, whose heartbeat is late, or that has not yet sent a heartbeat to a new controller.
-//! If the connection is refused twice, the process is gone and the broker is fenced at once. Any other outcome says
-//! nothing: a machine that is powered off or cut off does not refuse connections.
+//! If the connection is refused twice, the process has exited and the broker is fenced immediately. Any other outcome
+//! is inconclusive: a machine that is powered off or unreachable does not refuse connections.
 //!
 //! Invariant: fencing is always safe; a broker that was fenced by mistake returns with its next heartbeat.
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::controller::tasks::ControllerTasks;
 use ottla_base::ids::BrokerId;
 
-/// Pause between two searches for late heartbeats.
+/// The interval between checks for late heartbeats.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// How long a connection attempt may take, and the pause before the second one.
@@ -21,7 +21,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl ControllerTasks {
-    /// Probes brokers that may be gone, and fences those that are. Runs for ever.
+    /// Probes brokers that may have crashed, and fences those that have. Runs forever.
     pub async fn probe_suspect_brokers(self) {
         let mut active = self.requests.active.clone();
         let overdue = self.settings.heartbeat_interval * 5 / 4;
@@ -30,9 +30,9 @@ impl ControllerTasks {
             pause = (pause * 2).min(PAUSE);
             tokio::select! {
                 biased;
-                // A process that ends may close this connection before its port: the next probes follow soon.
+                // An exiting process may close this connection before its listening port, so probe again soon.
                 () = self.sessions.connection_closed() => pause = RETRY_PAUSE / 2,
-                // The node of the controller before may have ended.
+                // The previous controller's process may have exited.
                 changed = active.changed() => if changed.is_err() { return },
                 () = self.env().sleep(pause) => {}
             }
@@ -55,7 +55,7 @@ impl ControllerTasks {
         }
     }
 
-    /// True if it is certain that no process listens where the broker did.
+    /// True if it is certain that no process is listening on the broker's endpoint.
     async fn is_gone(&self, id: BrokerId) -> bool {
         self.refuses(id).await && {
             self.env().sleep(RETRY_PAUSE).await;

@@ -10,9 +10,9 @@ use ottla_image::record::MetadataRecord;
 /// Producer ids in one block (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 
-/// Reserve a block of producer ids.
+/// Reserves a block of producer ids.
 pub struct AllocateProducerIds {
-    /// The broker that wants them, and the epoch under which it is registered.
+    /// The requesting broker, and the epoch under which it is registered.
     pub broker: BrokerId,
     pub epoch: i64,
 }

@@ -1,20 +1,20 @@
 //! The queue of requests to this node's controller.
 //!
-//! Invariant: every request is answered once: decided, `NOT_CONTROLLER` (it had no effect) or `REQUEST_TIMED_OUT` (it
-//! may take effect).
+//! Invariant: every request gets exactly one response: its decision, `NOT_CONTROLLER` (it had no effect) or
+//! `REQUEST_TIMED_OUT` (it may take effect).
 
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::controller::round::{ControllerRequest, Round};
 use ottla_base::error::{ApiError, ErrorCode};
 
-/// Requests that may wait; a further one waits for a place.
+/// The capacity of the queue. Further requests wait for a free slot.
 pub const REQUESTS_MAX: usize = 1024;
 
-/// A request in the queue, whatever its type.
+/// A queued request of any type.
 pub trait Queued: Send {
     fn decide(&mut self, round: &mut Round);
-    /// Answers the request once the outcome of its round is known.
+    /// Responds to the request once the outcome of its round is known.
     fn release(self: Box<Self>, outcome: Result<(), ApiError>);
 }
 
@@ -31,26 +31,26 @@ impl<R: ControllerRequest> Queued for QueuedChange<R> {
 
     fn release(self: Box<Self>, outcome: Result<(), ApiError>) {
         let QueuedChange { answer: response, reply, .. } = *self;
-        // The sender may no longer wait.
+        // The sender may have stopped waiting.
         let _ = reply.send(outcome.and_then(|()| response.ok_or_else(not_controller)?));
     }
 }
 
-/// The answer of a node that is not the active controller.
+/// The error returned by a node that is not the active controller.
 pub fn not_controller() -> ApiError {
     ApiError::new(ErrorCode::NotController, "This is not the correct controller for this cluster.")
 }
 
-/// Where requests to this node's controller are handed in. Cheap to clone.
+/// A handle for submitting requests to this node's controller. Cheap to clone.
 #[derive(Clone)]
 pub struct RequestQueue {
     pub queue: mpsc::Sender<Box<dyn Queued>>,
-    /// The epoch of the claim while this controller is active.
+    /// The controller epoch while this controller is active.
     pub active: watch::Receiver<Option<i32>>,
 }
 
 impl RequestQueue {
-    /// Waits for the round that decides the request to be applied.
+    /// Submits a request and waits until the round that decides it has been applied.
     pub async fn request<R: ControllerRequest>(&self, request: R) -> Result<R::Answer, ApiError> {
         let (reply, response) = oneshot::channel();
         let queued = Box::new(QueuedChange { request: Some(request), answer: None, reply });

@@ -1,8 +1,9 @@
-//! Reassignments: moving the replicas of a partition to other brokers, and cancelling that.
+//! Partition reassignments: moving the replicas of a partition to other brokers, and cancelling such moves.
 //!
-//! While one is under way `replicas` holds the target, then what is to be removed; `adding` and `removing` tell the two
-//! apart. It is complete once every replica that it adds is in sync. Invariants: no reassignment empties an ISR; a
-//! partition whose target is what it has does not change. Sentences are Kafka's (`ReplicationControlManager`).
+//! While a reassignment is in progress, `replicas` holds the target replicas followed by those to be removed; `adding`
+//! and `removing` distinguish them. It is complete once every replica that it adds is in sync. Invariants: no
+//! reassignment empties an ISR; a partition whose target equals its current replicas does not change. Error messages
+//! match Kafka's (`ReplicationControlManager`).
 
 use crate::controller::balancing::requests::on_reassignment;
 use crate::controller::partition_change::{Election, Plan, without};
@@ -14,16 +15,16 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_image::partitions::PartitionRegistration;
 
-/// The replicas that a partition shall have.
+/// The target replicas of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reassignment {
     pub topic: String,
     pub index: PartitionIndex,
-    /// `None` cancels the reassignment that is under way.
+    /// `None` cancels the reassignment in progress.
     pub target: Option<Vec<BrokerId>>,
 }
 
-/// Move replicas, or cancel moves.
+/// Starts or cancels partition reassignments.
 pub struct ReassignPartitions {
     pub reassignments: Vec<Reassignment>,
     /// The target may have more or fewer replicas than before.
@@ -31,13 +32,13 @@ pub struct ReassignPartitions {
 }
 
 impl ControllerRequest for ReassignPartitions {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let requests = self.reassignments.iter().collect();
         let outcomes = round.each(requests, false, |round, request| reassign(round, request, self.factor_may_change));
-        // The notes of the balancer do not count against the records that a request may have.
+        // The balancer's notes do not count against the request's record limit.
         for (request, _) in self.reassignments.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
             if let Some(topic) = round.image().topics.by_name(&request.topic).map(|topic| topic.id) {
                 on_reassignment(round, topic, request.index, request.target.is_none());
@@ -88,7 +89,7 @@ fn check_factor(partition: &PartitionRegistration, target: &[BrokerId]) -> Resul
     Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message))
 }
 
-/// Plans the way to `target`, which ends at once if no record has to be copied for it.
+/// Plans the reassignment to `target`. It completes immediately if no records have to be copied.
 pub fn move_to(plan: &mut Plan<'_>, target: &[BrokerId]) {
     let partition = plan.before;
     let held = without(&partition.replicas, &partition.adding);
@@ -100,7 +101,7 @@ pub fn move_to(plan: &mut Plan<'_>, target: &[BrokerId]) {
     plan.election = Election::Online;
 }
 
-/// Plans the way back: replicas that were to be added go, replicas that were to be removed stay.
+/// Plans the rollback of a reassignment: the replicas being added are dropped, and those being removed stay.
 pub fn cancel(plan: &mut Plan<'_>) -> Result<(), ApiError> {
     let partition = plan.before;
     if !partition.is_reassigning() {
@@ -118,7 +119,7 @@ pub fn cancel(plan: &mut Plan<'_>) -> Result<(), ApiError> {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
-        // The first replica that is left counts as in sync, though it is not.
+        // The first remaining replica is treated as in sync, although it is not.
         plan.isr.extend(plan.replicas.first());
     }
     Ok(())

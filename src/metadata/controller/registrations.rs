@@ -1,8 +1,8 @@
-//! Brokers register and unregister (KIP-631).
+//! Broker registration and unregistration (KIP-631).
 //!
-//! Invariants: a registration of a new incarnation starts fenced and gets a new epoch, the offset of its record. The
-//! record comes last, so that an earlier incarnation whose cleaning did not make it into the log is cleaned up again.
-//! An incarnation with a session is replaced only by one that proves that it has ended.
+//! Invariants: a new incarnation starts fenced and gets a new epoch, which is the offset of its registration record.
+//! That record comes last, so that the cleanup after an earlier incarnation is repeated if it did not reach the log. An
+//! incarnation with a live session is replaced only by one that proves that the earlier process has exited.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ use ottla_image::features::METADATA_VERSION;
 use ottla_image::partitions::directory;
 use ottla_image::record::MetadataRecord;
 
-/// What a broker says of itself when it registers.
+/// The information that a broker provides when it registers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registration {
     pub id: BrokerId,
@@ -36,28 +36,28 @@ pub struct Registration {
     /// Supported levels by feature name, both ends inclusive.
     pub features: BTreeMap<String, (i16, i16)>,
     pub log_dirs: Vec<KafkaUuid>,
-    /// The epoch of the earlier incarnation, if the broker still has everything that it had then; else -1.
+    /// The epoch of the previous incarnation if the broker still has all the data that it had then, otherwise -1.
     pub previous_epoch: i64,
 }
 
-/// The id of an incarnation whose process holds the lock of a data directory: half of it names the lock, the other half
-/// is `random`. To Kafka, and to earlier releases, it is an id like any other.
+/// Builds the incarnation id of a process that holds the lock on a data directory: one half identifies the lock, and
+/// the other half comes from `random`. Kafka and earlier releases treat it as an ordinary id.
 pub fn incarnation_under(lock: u64, random: KafkaUuid) -> KafkaUuid {
     KafkaUuid((random.0 << 64) | u128::from(lock))
 }
 
-/// The lock that an incarnation names; a random number if it names none.
+/// Returns the lock id embedded in an incarnation id, or a random number if it embeds none.
 pub fn lock_of(incarnation: KafkaUuid) -> u64 {
     incarnation.0 as u64
 }
 
-/// Register a broker, fenced until it has caught up.
+/// Registers a broker, which stays fenced until it has caught up.
 pub struct RegisterBroker {
     pub registration: Registration,
-    /// The cluster that the broker wants to be part of, as text; `None` leaves that unchecked.
+    /// The id of the cluster that the broker wants to join, as text. `None` skips the check.
     pub cluster_id: Option<String>,
-    /// The broker runs in the process of the controller, so its earlier incarnation has ended, whatever its session
-    /// says.
+    /// True if the broker runs in the controller's process, so its previous incarnation has exited even if its session
+    /// is still live.
     pub own: bool,
     pub sessions: Sessions,
     pub now: Instant,
@@ -89,10 +89,11 @@ impl ControllerRequest for RegisterBroker {
     }
 }
 
-/// Register a broker and unfence it at once: a broker that is its own controller has seen everything there is.
+/// Registers a broker and unfences it immediately, because a broker that is its own controller has already seen all
+/// metadata.
 pub struct JoinCluster {
     pub registration: Registration,
-    /// The broker is known to have all its records; else its previous epoch must say so.
+    /// True if the broker is known to have all its records. Otherwise its previous epoch must show that.
     pub clean: bool,
 }
 
@@ -109,11 +110,12 @@ impl ControllerRequest for JoinCluster {
     }
 }
 
-/// Take a broker out of the cluster. Partitions that only it can lead have no leader until it registers again.
-/// The process of one that was drained cannot do that.
+/// Removes a broker from the cluster. Partitions that only it can lead have no leader until it registers again. A
+/// drained broker cannot register again without a restart.
 pub struct UnregisterBroker {
     pub id: BrokerId,
-    /// The same broker, if it is alive: it registers again in the same round, so that no image lacks it.
+    /// The broker's registration, if it is alive. It registers again in the same round, so that it is never missing
+    /// from an image.
     pub returning: Option<Registration>,
 }
 
@@ -140,10 +142,10 @@ impl ControllerRequest for UnregisterBroker {
     }
 }
 
-/// Registers a broker and returns its epoch. `clean`: its earlier incarnation lost no records.
+/// Registers a broker and returns its epoch. `clean` is true if its previous incarnation lost no records.
 ///
-/// The same incarnation again amends the registration and keeps its epoch. A new incarnation first leaves the ISRs of
-/// the earlier one, and its ELRs too unless it is clean.
+/// Registering the same incarnation again updates the registration and keeps its epoch. A new incarnation is first
+/// removed from the ISRs of the previous one, and also from its ELRs unless it is clean.
 fn register(round: &mut Round, registration: Registration, clean: bool) -> Result<i64, ApiError> {
     check_directories(round.image(), &registration)?;
     check_features(round.image(), &registration)?;
@@ -158,7 +160,7 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
     }
     let known = round.image().brokers.by_id(id).filter(|broker| broker.incarnation == incarnation).cloned();
     let broker = match known {
-        // The directories of a running broker only fail, and heartbeats report that.
+        // The directories of a running broker change only by failing, and heartbeats report that.
         Some(known) => Broker { rack, endpoints, features, ..(*known).clone() },
         None => {
             if clean {
@@ -224,7 +226,7 @@ fn check_features(image: &ClusterImage, registration: &Registration) -> Result<(
     };
     for (name, range) in &registration.features {
         let level = image.features.level(name);
-        // Only metadata.version is never off: a log without a level of it demands nothing.
+        // Only metadata.version can never be disabled: a log without a level for it imposes no requirement.
         let compared = level != 0 || name != METADATA_VERSION;
         if compared && !(range.0..=range.1).contains(&level) {
             return Err(unsupported(name, level, *range));
@@ -239,8 +241,8 @@ fn check_features(image: &ClusterImage, registration: &Registration) -> Result<(
     missing.map_or(Ok(()), |(name, level)| Err(unsupported(name, level, (0, 0))))
 }
 
-/// A broker that declares only Kafka's features may join a finalized cluster that uses nothing else; the gate then
-/// keeps it that way. A broker that has declared a level cannot roll back.
+/// A broker that declares only Kafka's features may join a finalized cluster that uses no others; the feature gate then
+/// keeps those unused. A broker that has declared a level cannot roll back.
 fn may_join_undeclared(image: &ClusterImage, id: BrokerId) -> bool {
     image.brokers.by_id(id).is_none_or(|earlier| declared_level(&earlier.features).is_none())
         && !GATED_FEATURES.iter().any(|feature| feature.is_used(image))

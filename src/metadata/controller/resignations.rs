@@ -1,7 +1,7 @@
-//! A broker takes replicas out of their ISRs, because their disk is faulty or their log is being repaired.
+//! Lets a broker remove its replicas from their ISRs, because their disk is faulty or their log is being repaired.
 //!
-//! Invariants: a replica leaves only while another active member is in the ISR. The leader epoch rises, so that the
-//! leader forgets what the replica has fetched, and a pending proposal cannot add it again.
+//! Invariants: a replica leaves only while another active member is in the ISR. The leader epoch is incremented, so
+//! that the leader discards the replica's fetch progress and a pending ISR proposal cannot add it again.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,11 +18,11 @@ use ottla_image::record::MetadataRecord;
 pub enum Resignation {
     /// Its leadership and its place in the ISR. It keeps its log, and so may stay eligible to lead.
     FromIsr,
-    /// Also its eligibility, because it is about to empty its log.
+    /// Its leadership, its place in the ISR and its eligibility to lead, because it is about to empty its log.
     FromIsrAndElr,
 }
 
-/// The request of one broker.
+/// One broker's request to remove its replicas from ISRs.
 #[derive(Serialize, Deserialize)]
 pub struct Resign {
     pub broker: BrokerId,
@@ -32,7 +32,7 @@ pub struct Resign {
 }
 
 impl ControllerRequest for Resign {
-    /// For each partition, whether the replica is out now.
+    /// For each partition, whether the replica is now out of the ISR.
     type Answer = Result<Vec<bool>, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {

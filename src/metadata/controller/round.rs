@@ -1,8 +1,9 @@
-//! A round: what the controller decides at once and proposes as one raft entry.
+//! A round: a batch of requests that the controller decides together and proposes as one Raft entry.
 //!
-//! Every request carries its rule. It decides on the round's image, so it sees what the requests before it decided.
-//! Invariants: what is random (ids, seeds) was drawn before the request was made; a request that is refused has
-//! accepted no record; nothing here waits; no record is kept that a node of the cluster does not support.
+//! Every request implements its own decision logic. It decides on the round's image, so it sees the effects of the
+//! requests before it. Invariants: random values (ids, seeds) are generated before the request is made; a rejected
+//! request leaves no records in the round; nothing here waits; no record is kept that a node of the cluster does not
+//! support.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,22 +21,22 @@ use ottla_image::brokers::Broker;
 use ottla_image::record::MetadataRecord;
 use ottla_image::{ClusterImage, ClusterRecord, replay_records};
 
-/// Most records that one request of a client may come to (`QuorumController.MAX_RECORDS_PER_USER_OP`).
+/// The maximum number of records that one client request may produce (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 pub const REQUEST_RECORDS_MAX: usize = 10_000;
 
 /// A request to the active controller.
 pub trait ControllerRequest: Send + 'static {
     type Answer: Send + 'static;
 
-    /// Decides on the round's image and hands the round the records.
+    /// Decides the request on the round's image and adds the resulting records to the round.
     fn decide(self, round: &mut Round) -> Self::Answer;
 }
 
-/// The records that the requests of one proposal have come to so far.
+/// The records that the requests of one proposal have produced so far.
 pub struct Round {
     image: ClusterImage,
     records: Vec<MetadataRecord>,
-    /// The records of later kinds, each with its position among all records of the round.
+    /// The records of types newer than the base records, each with its position among all records of the round.
     later: Vec<(usize, ClusterRecord)>,
     rules: Rules,
     voters: Vec<BrokerId>,
@@ -46,8 +47,8 @@ pub struct Round {
     violation: Option<GateViolation>,
 }
 
-/// The first records of a decision that the feature gate rejects, with the state of the round before them. No image is
-/// kept otherwise, because each later change would copy all partitions of its topic.
+/// The first feature gate error in a decision, with the state of the round before the rejected records. No image is
+/// saved in other cases, because each later change would then copy all partitions of its topic.
 struct GateViolation {
     error: ApiError,
     image: ClusterImage,
@@ -69,7 +70,7 @@ impl Round {
         }
     }
 
-    /// Tells the feature gate the voters, which are not in the image.
+    /// Provides the feature gate with the quorum's voters, which are not in the image.
     pub(crate) fn with_voters(self, voters: Vec<BrokerId>) -> Round {
         Round { voters, ..self }
     }
@@ -132,7 +133,7 @@ impl Round {
         self.records.truncate(count - self.later.len());
     }
 
-    /// The base records among them.
+    /// The base records accepted so far.
     pub fn records(&self) -> &[MetadataRecord] {
         &self.records
     }
@@ -147,12 +148,12 @@ impl Round {
         merged(self.records, self.later)
     }
 
-    /// Makes decided records part of the round.
+    /// Adds decided base records to the round.
     pub fn accept(&mut self, records: Vec<MetadataRecord>) {
         self.accept_any(records.into_iter().map(ClusterRecord::Base).collect());
     }
 
-    /// The same for all kinds of records.
+    /// Adds decided records of any kind to the round.
     pub fn accept_any(&mut self, records: Vec<ClusterRecord>) {
         if self.violation.is_none() {
             let mut features = records.iter().filter_map(GatedFeature::of_cluster_record);
@@ -180,16 +181,16 @@ impl Round {
         Err(stale(format!("Expected broker epoch {}, but got broker epoch {epoch}", broker.epoch)))
     }
 
-    /// A plan for a partition, which changes nothing yet.
+    /// Returns a new plan for a partition, which initially changes nothing.
     pub fn plan(&self, topic: TopicId, index: PartitionIndex) -> Result<Plan<'_>, ErrorCode> {
         let topic = self.image.topics.by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         Ok(Plan::new(topic, index, partition, self.rules.elections(&self.image, topic)))
     }
 
-    /// Decides the items of a request one after the other; an outcome for each, in order. If it is only to `validate`,
-    /// nothing stays of what was accepted. Nothing stays either of a request that comes to more than
-    /// `REQUEST_RECORDS_MAX` records: it is refused whole, as soon as that is known.
+    /// Decides the items of a request in order and returns an outcome for each. If `validate` is true, all accepted
+    /// records are discarded. They are also discarded if the request produces more than `REQUEST_RECORDS_MAX` records:
+    /// it is then rejected as a whole, as soon as the limit is exceeded.
     pub fn each<T, R>(
         &mut self,
         items: Vec<T>,
@@ -219,7 +220,7 @@ impl Round {
     }
 }
 
-/// A record that was decided from `image` and does not fit is a broken invariant.
+/// Replays `records` on `image`. Panics if one does not apply, because they were decided from that image.
 fn replayed(image: ClusterImage, records: &[ClusterRecord]) -> ClusterImage {
     replay_records(image, records).unwrap_or_else(|misfit| panic!("{misfit}"))
 }

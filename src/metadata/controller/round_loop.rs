@@ -1,15 +1,15 @@
-//! The loop of the controller: requests that wait are decided together, proposed as one raft entry, and answered
+//! The controller's main loop: queued requests are decided together, proposed as one Raft entry, and responded to
 //! together.
 //!
 //! ```text
-//! requests wait ─> decide each on a working image ─> propose once, stamped ─> applied and published ─> answer all
+//! requests wait ─> decide each on a working image ─> propose once, stamped ─> applied and published ─> respond to all
 //!                    (requests that arrive meanwhile form the next round: group commit for free)
 //! ```
 //!
-//! A controller is *active* from the moment its claim is applied until the quorum follows another node, or may do so.
-//! Invariants: nothing is decided before this controller's own claim has been applied, and nothing after another claim
-//! has; one round is under way at a time, so nothing is speculative and nothing is undone. A controller that is not
-//! active refuses requests at once: the queue never stands still.
+//! A controller is *active* from the moment its claim is applied until the quorum follows, or may follow, another node.
+//! Invariants: nothing is decided before this controller's own claim has been applied, or after another claim has been.
+//! Only one round is in progress at a time, so nothing is speculative and nothing is undone. An inactive controller
+//! rejects requests immediately, so the queue never stalls.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,21 +28,21 @@ use ottla_base::sabotage;
 use ottla_image::{ActiveController, ImageIndex};
 use ottla_image::{ClusterRecord, MetadataRecord};
 
-/// A round that has this many records takes no further request. One request may exceed it by itself.
+/// A round with this many records accepts no further requests. A single request may exceed the limit.
 const ROUND_RECORDS_MAX: usize = 10_000;
 
-/// Why a controller ends that can get no request any more.
+/// The exit reason of a controller that can no longer receive requests.
 const NO_SENDER: &str = "the controller was shut down";
 
 /// Pause before another attempt to become active when the outcome of a claim is unknown.
 const CLAIM_RETRY: Duration = Duration::from_millis(100);
 
-/// The controller of this node: active while the quorum follows it.
+/// This node's controller, which is active while the node leads the quorum.
 pub struct Controller {
     claimant: Claimant,
     queue: mpsc::Receiver<Box<dyn Queued>>,
     rules: Rules,
-    /// The epoch of the claim while this controller is active.
+    /// The controller epoch while this controller is active.
     active: watch::Sender<Option<i32>>,
 }
 
@@ -60,7 +60,7 @@ impl Controller {
         (Controller { claimant, queue, rules, active }, RequestQueue { queue: sender, active: is_active })
     }
 
-    /// Runs until the quorum has ended or every [`RequestQueue`] is gone, and says why.
+    /// Runs until the quorum has shut down or every [`RequestQueue`] has been dropped, and returns the reason.
     pub async fn run(mut self) -> String {
         loop {
             let served = match self.become_active().await {
@@ -77,7 +77,8 @@ impl Controller {
         }
     }
 
-    /// Waits until the quorum follows this node, and claims. Requests are refused while another node leads.
+    /// Waits until this node leads the quorum, then claims the controller role. Requests are rejected while another
+    /// node leads.
     async fn become_active(&mut self) -> Result<i32, String> {
         loop {
             let mut leading = pin!(self.claimant.lead());
@@ -110,7 +111,7 @@ impl Controller {
                 }
                 request = self.queue.recv() => request.ok_or(NO_SENDER)?,
             };
-            // A controller that goes on deciding from an old image is stopped by the stamp of its rounds.
+            // If a controller keeps deciding from a stale image, the stamp check rejects its rounds.
             if !sabotage::on(sabotage::StampUnchecked) {
                 image = quorum.image();
             }
@@ -134,7 +135,7 @@ impl Controller {
         }
     }
 
-    /// Decides `first` and everything that waits behind it.
+    /// Decides `first` and the requests queued behind it.
     fn decide(&mut self, first: Box<dyn Queued>, round: &mut Round) -> Vec<Box<dyn Queued>> {
         let mut requests = Vec::new();
         let mut next = Some(first);
@@ -147,7 +148,8 @@ impl Controller {
         requests
     }
 
-    /// Brings a round into the log. A round without records has only read what was applied already.
+    /// Proposes a round to the metadata log. A round without records is not proposed, because it has only read state
+    /// that was already applied.
     async fn propose(&self, stamp: ImageIndex, records: Vec<ClusterRecord>) -> Result<(), ApiError> {
         if records.is_empty() {
             return Ok(());
@@ -176,7 +178,7 @@ struct Claimant {
 }
 
 impl Claimant {
-    /// Waits until this node is the raft leader and no change of voters is half done; an error is final.
+    /// Waits until this node is the Raft leader and no voter change is partially complete. An error is permanent.
     async fn lead(&self) -> Result<(), String> {
         loop {
             tokio::select! {
@@ -190,9 +192,10 @@ impl Claimant {
         }
     }
 
-    /// Becomes the active controller and returns the epoch; `None` if it has to be tried again. To be the raft leader
-    /// is not enough: a leader that restarts resumes its term, and rounds that it proposed before may still be on their
-    /// way. The claim comes after them in the log, and takes effect only if it was made from the image that they left.
+    /// Becomes the active controller and returns the epoch, or `None` if the claim must be retried. Being the Raft
+    /// leader is not enough: a restarted leader resumes its term, and rounds that it proposed earlier may still be in
+    /// flight. The claim follows them in the log, and takes effect only if it was made from the image that they
+    /// produced.
     async fn claim(&self) -> Option<i32> {
         let image = self.quorum.image();
         let epoch = image.index.controller_epoch + 1;

@@ -1,7 +1,6 @@
-//! The settings of the controller's node that decisions depend on, and what they mean for a topic.
+//! The static settings of the controller's node that decisions depend on, and how they apply to a topic.
 //!
-//! Invariants: rules stay what they were at the start of the process; what can change while it runs is in the image.
-//! Pure.
+//! Invariants: the rules are fixed at process startup; anything that can change at runtime is in the image. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,14 +16,15 @@ use ottla_image::topics::Topic;
 pub const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
-/// Partitions and replication factor of topics that ask for -1: `num.partitions`, `default.replication.factor`.
+/// The partition count and replication factor for topics that specify -1: `num.partitions`,
+/// `default.replication.factor`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicDefaults {
     pub partitions: i32,
     pub replication_factor: i16,
 }
 
-/// Says whether a resource may have exactly these settings; the error is Kafka's.
+/// Checks whether a resource may have exactly these settings. The error matches Kafka's.
 pub type SettingsCheck = Arc<dyn Fn(ResourceKind, &str, &SettingMap) -> Result<(), ApiError> + Send + Sync>;
 
 /// How long delegation tokens live.
@@ -32,7 +32,7 @@ pub type SettingsCheck = Arc<dyn Fn(ResourceKind, &str, &SettingMap) -> Result<(
 pub struct TokenLifetimes {
     /// `delegation.token.max.lifetime.ms`.
     pub max_ms: i64,
-    /// `delegation.token.expiry.time.ms`: how long one counts without being renewed.
+    /// `delegation.token.expiry.time.ms`: how long a token stays valid without being renewed.
     pub expiry_ms: i64,
     /// `delegation.token.expiry.check.interval.ms`.
     pub sweep_interval: Duration,
@@ -46,10 +46,10 @@ impl Default for TokenLifetimes {
     }
 }
 
-/// The least and the greatest level that a program knows, by feature.
+/// The minimum and maximum level that a binary supports, by feature name.
 pub type FeatureRanges = BTreeMap<String, (i16, i16)>;
 
-/// How a controller works: by the settings and the program of the node that it runs on.
+/// The controller's configuration, taken from the settings and the binary of the node that it runs on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ControllerSettings {
     /// `broker.session.timeout.ms`: a broker without a heartbeat for longer is fenced.
@@ -58,9 +58,9 @@ pub struct ControllerSettings {
     pub heartbeat_interval: Duration,
     /// The name of the listener on which brokers reach each other.
     pub broker_listener: String,
-    /// `min.insync.replicas`, where neither the topic nor the cluster says otherwise.
+    /// `min.insync.replicas`, unless the topic or the cluster overrides it.
     pub min_insync_replicas: i32,
-    /// `unclean.leader.election.enable`, likewise.
+    /// `unclean.leader.election.enable`, unless the topic or the cluster overrides it.
     pub unclean_leader_election: bool,
     /// `leader.imbalance.check.interval.seconds`; `None` if `auto.leader.rebalance.enable` is false.
     pub rebalance_interval: Option<Duration>,
@@ -85,7 +85,7 @@ impl Default for ControllerSettings {
     }
 }
 
-/// What decisions depend on beside the image.
+/// The inputs to decisions other than the image.
 #[derive(Clone)]
 pub struct Rules {
     pub topic_defaults: TopicDefaults,
@@ -94,7 +94,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Refuses settings that are not legal for the resource.
+    /// Rejects settings that are not valid for the resource.
     pub fn check(&self, kind: ResourceKind, name: &str, settings: &SettingMap) -> Result<(), ApiError> {
         (self.settings_check)(kind, name, settings)
     }
@@ -128,7 +128,7 @@ impl fmt::Debug for Rules {
 
 #[cfg(test)]
 impl Rules {
-    /// Topics have two partitions without a copy, and `illegal` is no setting.
+    /// Test rules: topics have two partitions with one replica each, and the key `illegal` is rejected as unknown.
     pub fn plain() -> Rules {
         let check: SettingsCheck = Arc::new(|_, _, settings| match settings.get("illegal") {
             Some(value) => {

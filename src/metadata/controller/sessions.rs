@@ -1,14 +1,16 @@
-//! When brokers sent their last heartbeats, and how much of the log they had applied: what fencing and controlled
-//! shutdown depend on.
+//! Broker sessions: when each broker sent its last heartbeat, and how much of the metadata log it had applied. Fencing
+//! and controlled shutdown depend on both.
 //!
-//! Heartbeats are noted here as they arrive, outside the round, so that a busy controller fences no broker because it
-//! is slow itself (`BrokerHeartbeatTracker`). None of it is in the log: a new controller has received no heartbeat yet,
-//! so every unfenced broker has a fresh session from its claim on.
+//! Heartbeats are recorded here as they arrive, outside the round, so that a busy controller does not fence a broker
+//! because the controller itself is slow (`BrokerHeartbeatTracker`). None of this is in the log: a new controller has
+//! not received any heartbeats yet, so every unfenced broker gets a fresh session that starts at the controller's
+//! claim.
 //!
-//! A process that ends closes its connections, and nothing listens on its port. So a broker whose connection closed, or
-//! whose heartbeat is late, is a suspect: it is probed (`probes.rs`), and its session ends at once if it is gone.
+//! When a process exits, its connections close and nothing listens on its port. So a broker whose connection closed, or
+//! whose heartbeat is late, is a suspect: it is probed (`probes.rs`), and its session ends immediately if its process
+//! has exited.
 //!
-//! Invariants: a session belongs to one broker epoch; what was noted under another controller epoch does not count.
+//! Invariants: a session belongs to one broker epoch; anything recorded under another controller epoch is ignored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,13 +36,13 @@ pub struct Heartbeat {
     pub want_shut_down: bool,
     /// Its directories that have failed since it started.
     pub offline_dirs: Vec<KafkaUuid>,
-    /// Its directories that take no new partitions; `None` if it does not say. Counts once the broker has applied its
-    /// own registration: only then it knows the settings that say so.
+    /// The broker's directories that accept no new partitions, or `None` if it does not report them. Takes effect once
+    /// the broker has applied its own registration, because only then does it know the relevant settings.
     pub cordoned_dirs: Option<Vec<KafkaUuid>>,
 }
 
 impl Heartbeat {
-    /// A heartbeat that asks for nothing.
+    /// Builds a heartbeat that requests no change.
     pub fn of(id: BrokerId, epoch: i64, metadata_offset: Offset) -> Heartbeat {
         let want_fence = false;
         let want_shut_down = false;
@@ -53,36 +55,36 @@ impl Heartbeat {
 /// The last heartbeat of one broker.
 #[derive(Clone, Copy, Debug)]
 struct BrokerSession {
-    /// The broker epoch that the heartbeat named.
+    /// The broker epoch in the heartbeat.
     epoch: i64,
     received: Instant,
     /// The offset of the last metadata record that the broker had applied.
     applied: Offset,
-    /// The connection that the heartbeat came on; `None` in this process.
+    /// The connection that the heartbeat arrived on, or `None` for the broker in this process.
     connection: Option<u64>,
-    /// That connection has closed.
+    /// True if the heartbeat's connection has closed.
     closed: bool,
 }
 
 #[derive(Default)]
 struct SessionTable {
-    /// The controller epoch that all of this belongs to, and when the table was first used in it.
+    /// The controller epoch that the table belongs to, and when the table was first used in that epoch.
     controller: Option<(i32, Instant)>,
     by_broker: BTreeMap<BrokerId, BrokerSession>,
-    /// Brokers whose process is known to be gone, by the epoch that it had.
+    /// The brokers whose process is known to have exited, with that process's broker epoch.
     gone: BTreeMap<BrokerId, i64>,
-    /// Heartbeats that were not answered in time, under any controller epoch.
+    /// The number of heartbeats that timed out, across all controller epochs.
     timed_out: u64,
 }
 
-/// The sessions of all brokers. Cheap to clone: clones are one set.
+/// The sessions of all brokers. Cheap to clone; clones share the same state.
 #[derive(Clone, Default)]
 pub struct Sessions {
     table: Arc<Mutex<SessionTable>>,
     closed: Arc<Notify>,
 }
 
-/// Kept by a connection on which heartbeats come; dropping it notes that the connection has closed.
+/// A guard held by a connection that carries heartbeats. Dropping it records that the connection has closed.
 pub struct HeartbeatConnection {
     sessions: Sessions,
     connection: u64,
@@ -100,37 +102,38 @@ impl Drop for HeartbeatConnection {
 }
 
 impl Sessions {
-    /// Notes a heartbeat, and the connection that it came on, if not in this process.
+    /// Records a heartbeat and the connection that it arrived on (`None` for the broker in this process).
     pub fn note_heartbeat(&self, image: &ClusterImage, heartbeat: &Heartbeat, connection: Option<u64>, now: Instant) {
         let Heartbeat { id, epoch, metadata_offset: applied, .. } = *heartbeat;
         let mut table = self.table.lock();
         table.begin(image, now);
-        // A heartbeat with an epoch that is not registered keeps no session alive, and takes no memory.
+        // A heartbeat with an unregistered epoch keeps no session alive and uses no memory.
         if image.brokers.by_id(id).is_some_and(|broker| broker.epoch == epoch) {
             table.by_broker.insert(id, BrokerSession { epoch, received: now, applied, connection, closed: false });
             table.gone.remove(&id);
         }
     }
 
-    /// Notes that a connection on which heartbeats come has closed, once what is returned is dropped.
+    /// Returns a guard that, when dropped, records that this heartbeat connection has closed.
     pub fn watch_connection(&self, connection: u64) -> HeartbeatConnection {
         HeartbeatConnection { sessions: self.clone(), connection }
     }
 
-    /// Waits until a connection has closed on which heartbeats came.
+    /// Waits until a connection that carried heartbeats closes.
     pub async fn connection_closed(&self) {
         self.closed.notified().await;
     }
 
-    /// The unfenced brokers that may be gone, each with its epoch: their connection closed, their last heartbeat is
-    /// longer ago than `overdue`, or this controller has received none yet.
+    /// Returns the unfenced brokers that may have crashed, each with its epoch: their connection closed, their last
+    /// heartbeat is older than `overdue`, or this controller has not received one yet.
     pub fn suspects(&self, image: &ClusterImage, overdue: Duration, now: Instant) -> Vec<(BrokerId, i64)> {
         let mut table = self.table.lock();
         table.begin(image, now);
         let mut suspects = Vec::new();
         for broker in image.brokers.iter().filter(|broker| !broker.fenced) {
             let session = table.by_broker.get(&broker.id).filter(|session| session.epoch == broker.epoch);
-            // A broker that ended together with the last controller had no connection to this one that could close.
+            // A broker that exited together with the previous controller never had a connection to this one that could
+            // close.
             let is_suspect =
                 session.is_none_or(|session| session.closed || now.duration_since(session.received) > overdue);
             if is_suspect && table.gone.get(&broker.id) != Some(&broker.epoch) {
@@ -140,7 +143,8 @@ impl Sessions {
         suspects
     }
 
-    /// Ends the session of a broker that a probe after `since` found to be gone. False if a heartbeat came meanwhile.
+    /// Ends the session of a broker that a probe after `since` found to have exited. Returns false if a heartbeat has
+    /// arrived in the meantime.
     pub fn end(&self, id: BrokerId, epoch: i64, since: Instant) -> bool {
         let mut table = self.table.lock();
         let session = table.by_broker.get(&id).filter(|session| session.epoch == epoch);
@@ -151,31 +155,32 @@ impl Sessions {
         is_gone
     }
 
-    /// Notes that a heartbeat was not answered in time.
+    /// Records that a heartbeat timed out.
     pub fn note_timeout(&self) {
         self.table.lock().timed_out += 1;
     }
 
-    /// Heartbeats that were not answered in time, since the start of this process.
+    /// Returns the number of heartbeats that have timed out since this process started.
     pub fn timed_out(&self) -> u64 {
         self.table.lock().timed_out
     }
 
-    /// True if the last heartbeat of a broker is not longer ago than `timeout`, or none can have come yet.
+    /// True if the broker's last heartbeat is no older than `timeout`, or if it is too early for one to have arrived.
     pub fn is_live(&self, image: &ClusterImage, broker: &Broker, timeout: Duration, now: Instant) -> bool {
         let mut table = self.table.lock();
         let began = table.begin(image, now);
         table.is_live(began, broker, timeout, now)
     }
 
-    /// The unfenced broker whose session has expired; the one with the lowest id of several.
+    /// Returns an unfenced broker whose session has expired, the one with the lowest id if there are several.
     pub fn expired(&self, image: &ClusterImage, timeout: Duration, now: Instant) -> Option<Arc<Broker>> {
         let mut table = self.table.lock();
         let began = table.begin(image, now);
         image.brokers.iter().find(|broker| !broker.fenced && !table.is_live(began, broker, timeout, now)).cloned()
     }
 
-    /// The offset of the last metadata record that every active broker has applied; -1 if one has not said yet.
+    /// Returns the offset of the last metadata record that every active broker has applied, or -1 if one has not
+    /// reported yet.
     pub fn applied_by_all(&self, image: &ClusterImage) -> Offset {
         let table = self.table.lock();
         let active = image.brokers.iter().filter(|broker| image.brokers.is_active(broker.id));
@@ -188,7 +193,8 @@ impl Sessions {
 }
 
 impl SessionTable {
-    /// Forgets what was noted under another controller; returns when this one first used the table.
+    /// Discards anything recorded under another controller epoch, and returns when the table was first used in this
+    /// one.
     fn begin(&mut self, image: &ClusterImage, now: Instant) -> Instant {
         let epoch = image.index.controller_epoch;
         match self.controller {

@@ -1,7 +1,7 @@
-//! Changes of settings (AlterConfigs, IncrementalAlterConfigs).
+//! Configuration changes (AlterConfigs, IncrementalAlterConfigs).
 //!
-//! Invariant: what a key means and whether a value is legal is decided by the rules given at start, because this module
-//! does not know the table of settings.
+//! Invariant: the meaning of a key and the validity of a value are decided by the rules passed in at startup, because
+//! this module does not know the settings table.
 
 use crate::controller::balancing::requests::on_settings;
 use crate::controller::delay_checks::{check_delay_settings, end_pause, keep_delay_settings};
@@ -24,8 +24,8 @@ use ottla_image::settings::{ResourceKind, SettingMap};
 pub enum SettingChange {
     Set(String),
     Delete,
-    /// Adds the items of a comma-separated list that are not in it yet. `base` is the value that the key has while the
-    /// resource does not set it; the caller knows it, and that the key is a list.
+    /// Adds the given items to a comma-separated list, skipping those already in it. `base` is the key's value when the
+    /// resource does not set it. The caller supplies it, and knows that the key is a list.
     Append {
         items: String,
         base: String,
@@ -37,17 +37,17 @@ pub enum SettingChange {
     },
 }
 
-/// What shall happen to the settings of one resource.
+/// The requested change to the settings of one resource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Alteration {
     /// The given keys change, the others stay (IncrementalAlterConfigs).
     Change(Vec<(String, SettingChange)>),
-    /// These settings and no others (AlterConfigs).
+    /// Replaces all settings with these (AlterConfigs).
     Replace(SettingMap),
 }
 
 impl Alteration {
-    /// The settings that a resource with the settings `current` has afterwards.
+    /// Returns the result of applying this alteration to the settings `current`.
     pub fn applied(&self, current: &SettingMap) -> SettingMap {
         match self {
             Alteration::Replace(settings) => settings.clone(),
@@ -55,7 +55,7 @@ impl Alteration {
         }
     }
 
-    /// True if it says something of `key`, even if that changes nothing.
+    /// True if the alteration touches `key`, even if its value does not change.
     fn names(&self, key: &str, current: &SettingMap) -> bool {
         match self {
             Alteration::Replace(settings) => settings.contains_key(key) || current.contains_key(key),
@@ -72,15 +72,15 @@ pub struct SettingAlteration {
     pub alteration: Alteration,
 }
 
-/// Alter the settings of resources, each completely or not at all.
+/// Alters the settings of resources, atomically for each resource.
 pub struct AlterConfigs {
     pub alterations: Vec<SettingAlteration>,
-    /// Decide only, change nothing.
+    /// Validate the request only, without changing anything.
     pub validate: bool,
 }
 
 impl ControllerRequest for AlterConfigs {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -173,7 +173,8 @@ fn check_capabilities(
     checked.map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why))
 }
 
-/// Which replicas are eligible leaders depends on `min.insync.replicas`: another value makes the known ones void.
+/// Returns the record that clears the eligible leader replicas if `min.insync.replicas` changes, because eligibility
+/// depends on that value.
 fn forgotten_elr(
     image: &ClusterImage,
     request: &SettingAlteration,
@@ -192,7 +193,7 @@ fn forgotten_elr(
     }
 }
 
-/// The settings after `changes`, in their order.
+/// Returns the settings after applying `changes` in order.
 fn changed(current: &SettingMap, changes: &[(String, SettingChange)]) -> SettingMap {
     let mut next = current.clone();
     for (key, change) in changes {
@@ -229,7 +230,8 @@ fn changed(current: &SettingMap, changes: &[(String, SettingChange)]) -> Setting
 /// Longest value a setting may have, in characters.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 
-/// With eligible leader replicas there is one number for the cluster, and there must be one (KIP-966).
+/// With eligible leader replicas, `min.insync.replicas` must be set for the cluster and cannot be set per broker
+/// (KIP-966).
 fn check_min_isr(
     image: &ClusterImage,
     request: &SettingAlteration,
@@ -250,10 +252,10 @@ fn check_min_isr(
     if next.contains_key(MIN_ISR) { Ok(()) } else { refused("Cluster-level min.insync.replicas cannot be removed") }
 }
 
-/// The directories of a broker that take no new partitions (KIP-1066).
+/// The setting that lists a broker's directories that accept no new partitions (KIP-1066).
 pub const CORDONED_DIRS: &str = "cordoned.log.dirs";
 
-/// Older metadata has no place for cordoned directories.
+/// Rejects cordoning at metadata versions that cannot store cordoned directories.
 fn check_cordons_allowed(
     image: &ClusterImage,
     request: &SettingAlteration,
@@ -269,7 +271,7 @@ fn check_cordons_allowed(
     Err(ApiError::new(ErrorCode::InvalidConfig, why))
 }
 
-/// Lists can grow beyond what one request may carry.
+/// Rejects values that are too long. Appending can grow a list beyond what one request may carry.
 fn check_lengths(current: &SettingMap, next: &SettingMap) -> Result<(), ApiError> {
     let changed = next.iter().filter(|(key, value)| current.get(*key) != Some(value));
     if changed.into_iter().any(|(_, value)| value.chars().count() > VALUE_LENGTH_MAX) {
@@ -282,7 +284,7 @@ fn check_lengths(current: &SettingMap, next: &SettingMap) -> Result<(), ApiError
     Ok(())
 }
 
-/// Whether a broker, or the active controller, goes by this id. Other controllers are not in the image.
+/// True if a broker or the active controller has this id. Other controllers are not in the image.
 fn is_node(image: &ClusterImage, id: BrokerId) -> bool {
     image.brokers.by_id(id).is_some() || image.controller.is_some_and(|controller| controller.node == id)
 }

@@ -1,6 +1,6 @@
-//! The tasks of the active controller: it receives registrations and heartbeats, and does what is due as time passes.
+//! The tasks of the active controller: handling registrations and heartbeats, and running periodic work.
 //!
-//! Invariant: a heartbeat counts from the moment it arrived, however long the round that decides it takes.
+//! Invariant: a heartbeat renews the session from the moment it arrives, however long the round that decides it takes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +19,13 @@ use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_peer::Connector;
 
-/// Checks for expired sessions per session timeout (`QuorumController`, `maybeFenceStaleBroker`).
+/// The number of checks for expired sessions per session timeout (`QuorumController`, `maybeFenceStaleBroker`).
 const CHECKS_PER_SESSION: u32 = 8;
 
-/// Pause between two searches for partitions that only an unclean election can save
-/// (`unclean.leader.election.interval.ms`).
+/// The interval between scans for partitions that need an unclean election (`unclean.leader.election.interval.ms`).
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The tasks of this node's controller, which it does while it is active. Cheap to clone.
+/// The tasks that this node's controller runs while it is active. Cheap to clone.
 #[derive(Clone)]
 pub struct ControllerTasks {
     pub connector: Connector,
@@ -42,7 +41,7 @@ impl ControllerTasks {
         self.connector.env()
     }
 
-    /// Registers a broker; its epoch. `own`: it runs in this process.
+    /// Registers a broker and returns its epoch. `own` is true if the broker runs in this process.
     pub async fn register(
         &self,
         registration: Registration,
@@ -54,7 +53,8 @@ impl ControllerTasks {
         self.requests.request(RegisterBroker { registration, cluster_id, own, sessions, now }).await?
     }
 
-    /// Answers a heartbeat; `connection` is the one that it came on, if not in this process.
+    /// Handles a heartbeat. `connection` is the connection that it arrived on, or `None` for the broker in this
+    /// process.
     pub async fn heartbeat(&self, heartbeat: Heartbeat, connection: Option<u64>) -> Result<HeartbeatReply, ApiError> {
         self.sessions.note_heartbeat(&self.published.image(), &heartbeat, connection, self.env().now());
         let Heartbeat { id, epoch, .. } = heartbeat;
@@ -64,14 +64,14 @@ impl ControllerTasks {
         }
         let response = response??;
         if response.shut_down {
-            // It is fenced and ends now: its id is free for the next process, wherever that runs.
+            // The broker is fenced and about to exit, so its id is free for the next process, wherever that runs.
             self.sessions.end(id, epoch, self.env().now());
         }
         Ok(response)
     }
 
-    /// Fences brokers whose sessions have expired, makes preferred replicas the leaders again, elects leaders uncleanly
-    /// where topics allow it, and removes expired delegation tokens. Runs for ever.
+    /// Periodically fences brokers whose sessions have expired, elects preferred leaders, runs unclean elections where
+    /// topics allow them, and removes expired delegation tokens. Runs forever.
     pub async fn run_periodic_tasks(self) {
         let pause = self.settings.session_timeout / CHECKS_PER_SESSION;
         let mut balanced = self.env().now();
@@ -137,7 +137,7 @@ impl ControllerTasks {
         }
     }
 
-    /// Makes requests for elections until one elects fewer leaders than a pass may.
+    /// Repeats an election request until one elects fewer leaders than the limit for a pass.
     async fn elect<R: ControllerRequest<Answer = usize>>(&self, request: impl Fn() -> R, log: impl Fn(usize)) {
         loop {
             match self.requests.request(request()).await {

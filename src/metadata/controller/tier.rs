@@ -1,8 +1,8 @@
-//! Changes of the tier's manifest, which the leaders and the keeper ask for.
+//! Changes to the tiered storage manifest, requested by partition leaders and the tier maintainer.
 //!
-//! Invariants: a log takes runs only from its partition's leader in the current epoch, and only at its end; a pack is
-//! committed once, and never after it was abandoned; no pack is begun that lacks a job which the tier has reported.
-//! A run that is refused stays in its pack as dead bytes.
+//! Invariants: a log accepts runs only from its partition's leader in the current epoch, and only at its end. A pack is
+//! committed once, and never after it was abandoned. No pack is begun without a job applied that the tier has already
+//! reported as complete. A rejected run stays in its pack as dead bytes.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,17 +25,17 @@ use ottla_image::tier::{
 
 const FETCH_BACK: &str = "ottla.tier.fetch.back";
 
-/// What a broker asks of the manifest.
+/// A change to the manifest that a broker requests.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TierChange {
-    /// A pack is about to be written, with these keys, which are in the bucket. It has the jobs up to `order`
-    /// applied; later ones must be open, and then wait for it.
+    /// A pack is about to be written with these keys, which are already in the bucket. The jobs up to `order` have been
+    /// applied to it. Later jobs must still be open, and then wait for this pack.
     Begin {
         pack: PackId,
         order: u32,
         keys: Vec<(u64, TierKey)>,
     },
-    /// The pack is in the bucket, with so many bytes of runs.
+    /// The pack has been uploaded to the bucket, with `bytes` bytes of runs.
     Commit {
         pack: PackId,
         bytes: u32,
@@ -48,9 +48,9 @@ pub enum TierChange {
         packs: Vec<PackId>,
         keys: Vec<u64>,
     },
-    /// Leaders change their logs, each in its epoch.
+    /// Changes that leaders make to their remote logs, each with the leader epoch.
     Logs(Vec<(RemoteId, LeaderEpoch, LogChange)>),
-    /// Replaces the claim to the prefix, if it still is `before`.
+    /// Replaces the ownership claim on the bucket prefix if it still equals `before`.
     Owner {
         before: TierOwner,
         after: TierOwner,
@@ -63,27 +63,27 @@ pub struct Upload {
     pub id: RemoteId,
     pub leader_epoch: LeaderEpoch,
     pub runs: Vec<Run>,
-    /// They are the first of a log that does not exist yet.
+    /// True if these are the first runs of a log that does not exist yet.
     pub opens: bool,
-    /// They complete a draft, which becomes the copy.
+    /// True if these runs complete a draft, which then becomes the copy.
     pub completes: bool,
 }
 
-/// A run that takes the place of others.
+/// A run that replaces other runs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RunRewrite {
     pub id: RemoteId,
-    /// The pack and position of each run that it was made of.
+    /// The pack and position of each run that it was built from.
     pub sources: Vec<(PackId, u32)>,
     pub run: Run,
 }
 
-/// What a leader does to its log without a pack.
+/// A leader's change to its remote log that involves no pack.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LogChange {
-    /// Raises its start.
+    /// Raises the log's start offset.
     Start(Offset),
-    /// Lets its runs die, if it still starts at this offset or later: every replica has all from there on.
+    /// Releases the log's runs if it still starts at or after this offset, from which every replica has all records.
     Release(Offset),
     Remove,
 }
@@ -94,7 +94,7 @@ pub struct ChangeTier {
 }
 
 impl ControllerRequest for ChangeTier {
-    /// For each upload, rewrite or change of a log, in order: whether it was taken.
+    /// For each upload, rewrite or log change, in order: whether it was accepted.
     type Answer = Result<Vec<bool>, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -103,7 +103,7 @@ impl ControllerRequest for ChangeTier {
         let state_of = |pack| image.tier.pack(pack).map(|pack| pack.state);
         let records: Vec<TierRecord> = match self.change {
             TierChange::Begin { pack, order: job, keys } => begin(image, pack, job, keys)?,
-            // Not the refusal of an abandoned pack, at which its sender deletes the object.
+            // This must differ from the error for an abandoned pack, which makes the sender delete the object.
             TierChange::Commit { pack, .. } if state_of(pack) == Some(PackState::Committed) => {
                 return Err(ApiError::new(
                     ErrorCode::DuplicateResource,
@@ -155,8 +155,8 @@ impl ControllerRequest for ChangeTier {
     }
 }
 
-/// The records that delete the tier of a topic whose settings become `next`, if these switch tiering off. New leader
-/// epochs fence the uploads in flight: if tiering is switched on again, one could start the log at a deleted offset.
+/// Returns the records that delete a topic's tiered data if its new settings `next` disable tiering. New leader epochs
+/// fence the uploads in flight: if tiering is enabled again, one of them could start the log at a deleted offset.
 pub(super) fn on_topic_settings(image: &ClusterImage, topic: &str, next: &SettingMap) -> Vec<MetadataRecord> {
     let Some(topic) = image.topics.by_name(topic).filter(|_| !is_on(next, TIERED)) else { return Vec::new() };
     let logs = image.tier.of_topic(RemoteKind::Tiered, topic.id);
@@ -177,7 +177,7 @@ pub(super) fn refused(why: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, why.into())
 }
 
-/// Accepts the records that `rule` gives; false if it refuses.
+/// Accepts the records that `rule` returns. Returns false if `rule` rejects the change.
 fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<TierRecord>>) -> bool {
     let records = rule(round.image());
     records.map(|records| round.accept(records.into_iter().map(MetadataRecord::Tier).collect())).is_some()
@@ -190,7 +190,7 @@ fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>
     if image.tier.pack(pack).is_some() {
         return Err(refused(format!("data object {pack} already exists")));
     }
-    // Its keys may be wrapped by the old root key.
+    // The pack's keys may be wrapped by the old root key.
     let is_missed = |state: &JobState| state.tier.is_some() || state.order.kind == JobKind::RotateRoot;
     if job > image.orders.latest() || image.orders.after(job).any(is_missed) {
         return Err(refused(
@@ -203,8 +203,8 @@ fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>
     Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
 }
 
-/// A cluster that claims an empty place has no copies there, and no keys. It keeps those of tiered runs, whose
-/// objects may yet be brought there.
+/// Returns the records for a new ownership claim. A cluster that claims an empty location has no copies and no keys
+/// there. It keeps the keys of tiered runs, whose objects may still be moved there.
 pub(super) fn claim(image: &ClusterImage, owner: TierOwner) -> Vec<TierRecord> {
     let mut records = vec![TierRecord::Owner(owner)];
     if owner.generation > image.tier.owner.generation && owner.previous.is_zero() {

@@ -1,8 +1,8 @@
-//! The checks of a tiered topic's settings that need the image: the defaults that were set while running, and what is
-//! in the tier. Pure.
+//! The checks of a tiered topic's settings that need the image, because they depend on dynamic defaults or on the data
+//! in tiered storage. Pure.
 //!
-//! Invariant: no change of a setting drops records that are only in the tier, unless `remote.log.delete.on.disable`
-//! asks for that.
+//! Invariant: no configuration change drops records that exist only in tiered storage, unless
+//! `remote.log.delete.on.disable` allows it.
 
 use crate::controller::rules::Rules;
 use crate::gate::capabilities::flag;
@@ -13,7 +13,8 @@ use ottla_image::settings::{ResourceKind, SettingMap};
 
 const POLICY: &str = "cleanup.policy";
 const DEFAULT_POLICY: &str = "log.cleanup.policy";
-/// What a tiered topic is checked for. The default of each is the broker's key with `log.` in front.
+/// The inheritable settings that are checked for a tiered topic. The default of each is the broker setting with the
+/// prefix `log.`.
 const INHERITED: [&str; 7] = [
     POLICY,
     "retention.ms",
@@ -24,8 +25,8 @@ const INHERITED: [&str; 7] = [
     "remote.copy.lag.bytes",
 ];
 
-/// Checks the settings that a topic will have of its own. The rules know only the defaults of the start, so a tiered
-/// topic is checked with those of the cluster, and with those of each broker that has its own.
+/// Checks the topic-level settings that a topic will have. The rules know only the static defaults, so a tiered topic
+/// is checked with the cluster's dynamic defaults, and with those of each broker that has its own.
 pub(super) fn check_topic(image: &ClusterImage, rules: &Rules, name: &str, own: &SettingMap) -> Result<(), ApiError> {
     if !is_on(own, TIERED) {
         return rules.check(ResourceKind::Topic, name, own);
@@ -38,7 +39,7 @@ pub(super) fn check_topic(image: &ClusterImage, rules: &Rules, name: &str, own: 
     })
 }
 
-/// Refuses to turn tiering off while that would lose records unasked.
+/// Rejects disabling tiering if that would lose records that the user has not asked to delete.
 pub(super) fn check_turning_off(
     image: &ClusterImage,
     name: &str,
@@ -65,7 +66,7 @@ pub(super) fn check_turning_off(
     Err(ApiError::new(ErrorCode::InvalidConfig, why))
 }
 
-/// Refuses a default of `broker`, or of all brokers, under which a tiered topic would be compacted.
+/// Rejects a default for `broker`, or for all brokers, under which a tiered topic would be compacted.
 pub(super) fn check_default_policy(
     image: &ClusterImage,
     rules: &Rules,
@@ -82,7 +83,7 @@ pub(super) fn check_default_policy(
     let Some(topic) = image.settings.names(ResourceKind::Topic).find(inherits) else { return Ok(()) };
     let of_cluster = image.settings.of(ResourceKind::Broker, "");
     let policy = next.get(DEFAULT_POLICY).or(of_cluster.get(DEFAULT_POLICY).filter(|_| !broker.is_empty()));
-    // Only the policy is judged: Kafka lets the other defaults change under a topic.
+    // Only the cleanup policy is checked, because Kafka lets the other defaults of an existing topic change.
     let mut settings = SettingMap::from([(TIERED.to_owned(), "true".to_owned())]);
     settings.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
     settings.extend(["local.retention.ms", "local.retention.bytes"].map(|key| (key.to_owned(), "-2".to_owned())));
@@ -96,12 +97,12 @@ pub(super) fn check_default_policy(
     })
 }
 
-/// A topic's own settings over the first of the `defaults` that has each.
+/// Returns a topic's own settings, with each missing one taken from the first of `defaults` that has it.
 fn inheriting(own: &SettingMap, defaults: [&SettingMap; 2]) -> SettingMap {
     let mut all = own.clone();
     for key in INHERITED.into_iter().filter(|key| !own.contains_key(*key)) {
         let Some(text) = defaults.iter().find_map(|settings| settings.get(&format!("log.{key}"))) else { continue };
-        // For a broker every negative retention is unlimited; a topic knows only -1.
+        // For a broker, any negative retention means unlimited; a topic accepts only -1.
         let is_unlimited = key == "retention.ms" && text.trim().starts_with('-');
         all.insert(key.to_owned(), if is_unlimited { "-1".to_owned() } else { text.clone() });
     }

@@ -1,22 +1,22 @@
-//! Delegation tokens: issued, renewed, ended and swept (KIP-48, `DelegationTokenControlManager`).
+//! Issuing, renewing, expiring and removing delegation tokens (KIP-48, `DelegationTokenControlManager`).
 //!
-//! Invariants: a token expires no later than its greatest age allows; the requests bring the time.
+//! Invariants: a token never outlives its maximum lifetime; the current time is passed in with each request.
 
 use crate::controller::round::{ControllerRequest, Round};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_image::record::MetadataRecord;
 use ottla_image::tokens::DelegationToken;
 
-/// Most tokens that one sweep removes.
+/// The maximum number of tokens that one sweep removes.
 pub const SWEPT_MAX: usize = 1000;
 
-/// Issue a token. Principals are written `Type:name`.
+/// Issues a token. Principals are written as `Type:name`.
 pub struct CreateDelegationToken {
     pub id: String,
     pub owner: String,
     pub requester: String,
     pub renewers: Vec<String>,
-    /// Zero or less: as long as the settings allow.
+    /// The requested lifetime. Zero or less means the maximum that the settings allow.
     pub lifetime_ms: i64,
     pub now_ms: i64,
 }
@@ -48,17 +48,17 @@ pub enum TokenChange {
     Expire(i64),
 }
 
-/// Change when a token expires.
+/// Changes a token's expiry time.
 pub struct ChangeDelegationToken {
     pub id: String,
-    /// The principal that asks.
+    /// The principal that made the request.
     pub requester: String,
     pub change: TokenChange,
     pub now_ms: i64,
 }
 
 impl ControllerRequest for ChangeDelegationToken {
-    /// When it expires now.
+    /// The new expiry time.
     type Answer = Result<i64, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -89,13 +89,13 @@ impl ControllerRequest for ChangeDelegationToken {
     }
 }
 
-/// Remove tokens that have expired.
+/// Removes tokens that have expired.
 pub struct SweepDelegationTokens {
     pub now_ms: i64,
 }
 
 impl ControllerRequest for SweepDelegationTokens {
-    /// Id and owner of those that are removed, [`SWEPT_MAX`] at most.
+    /// The id and owner of each removed token, at most [`SWEPT_MAX`].
     type Answer = Vec<(String, String)>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {

@@ -1,7 +1,7 @@
-//! Stores `ottla.encrypt=true` on the topics that a broker's default encrypts. Pure.
+//! Stores `ottla.encrypt=true` on the topics that are encrypted because of a broker's default. Pure.
 //!
-//! Invariant: once it is stored, only a request that names the setting ends the encryption of a topic. No broker's
-//! configuration file does.
+//! Invariant: once the setting is stored, only a request that names it can disable the topic's encryption. No broker's
+//! configuration file can.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +12,15 @@ use ottla_base::ids::BrokerId;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
 
-/// Adds the setting to those that a topic will have, if it inherits encryption and all nodes support it.
+/// Adds `ottla.encrypt=true` to a topic's `settings` if the topic inherits encryption and all nodes support it.
 pub fn inherit(round: &Round, topic: &str, settings: &mut SettingMap) {
     if inherits_encryption(round.image(), topic, settings) && round.check_feature(&ENCRYPTION).is_ok() {
         settings.insert(ENCRYPT.to_owned(), "true".to_owned());
     }
 }
 
-/// Makes a change to brokers or their defaults. It may end a default, so what that has encrypted is stored before. It
-/// may also begin one, or complete an upgrade.
+/// Applies a change to brokers or their defaults, storing inherited encryption before and after it. Before, because the
+/// change may remove a default; after, because it may add one or complete an upgrade.
 pub fn around<T>(round: &mut Round, change: impl FnOnce(&mut Round) -> T) -> T {
     store_inherited(round);
     let outcome = change(round);

@@ -1,4 +1,5 @@
-//! Creating and deleting topics. Sentences are Kafka's (`ReplicationControlManager`), because the tools print them.
+//! Creating and deleting topics. Error messages match Kafka's (`ReplicationControlManager`), because the tools print
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +20,17 @@ use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 
-/// A topic to create, as CreateTopics asks for it.
+/// A topic to create, as specified in a CreateTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NewTopic {
     pub name: String,
-    /// -1: the default, or the number of assignments.
+    /// The partition count. -1 means the default, or the number of assignments.
     pub partitions: i32,
-    /// -1: the default, or as assigned.
+    /// The replication factor. -1 means the default, or the factor of the assignments.
     pub replication_factor: i16,
     /// Replicas by partition index; empty if the controller places them.
     pub assignments: Vec<(PartitionIndex, Vec<BrokerId>)>,
-    /// A value that is absent is refused, as Kafka does.
+    /// The topic's settings. A null value is rejected, as in Kafka.
     pub configs: Vec<(String, Option<String>)>,
 }
 
@@ -43,17 +44,17 @@ pub struct CreatedTopic {
 }
 
 pub struct CreateTopics {
-    /// Each with the id it shall have.
+    /// The topics, each with the id to assign to it.
     pub topics: Vec<(NewTopic, TopicId)>,
-    /// Chooses the first leaders.
+    /// The seed that selects the initial leaders.
     pub seed: u64,
-    /// Decide only, change nothing.
+    /// Validate the request only, without changing anything.
     pub validate: bool,
     pub quota: MutationQuota,
 }
 
 impl ControllerRequest for CreateTopics {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<CreatedTopic, ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -72,14 +73,14 @@ impl ControllerRequest for CreateTopics {
     }
 }
 
-/// Delete topics by id.
+/// Deletes topics by id.
 pub struct DeleteTopics {
     pub ids: Vec<TopicId>,
     pub quota: MutationQuota,
 }
 
 impl ControllerRequest for DeleteTopics {
-    /// In the order of the request.
+    /// The results, in request order.
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -96,7 +97,7 @@ impl ControllerRequest for DeleteTopics {
     }
 }
 
-/// Refuses a CreateTopics request as a whole if it asks for too many partitions.
+/// Rejects a CreateTopics request as a whole if it would create too many partitions.
 fn check_total<'a>(topics: impl Iterator<Item = &'a NewTopic>, defaults: TopicDefaults) -> Result<(), ApiError> {
     let wanted = |topic: &NewTopic| match topic.partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,

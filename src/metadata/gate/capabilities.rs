@@ -1,7 +1,8 @@
-//! What a broker's configuration lets it host, and what the replicas of a topic require. Pure.
+//! Broker capabilities: which topics a broker's configuration lets it host, and what the replicas of a topic require.
+//! Pure.
 //!
-//! A broker registers each capability as a supported feature with the range 0 to 0, which every version stores and
-//! none can finalize.
+//! A broker registers each capability as a supported feature with the range 0 to 0, which every version stores and none
+//! can finalize.
 
 use super::features::{ENCRYPT, TIERED};
 use super::levels::{declared_level, finalized_level};
@@ -16,7 +17,7 @@ use ottla_image::topics::Topic;
 /// With the value of `ottla.registry.topic` appended, declares that the broker always encrypts that topic.
 const ENCRYPTED_REGISTRY: &str = "ottla.encrypted.registry.";
 
-/// With a fingerprint appended, declares that the broker had that root key at its start.
+/// With a fingerprint appended, declares that the broker had that root key at startup.
 const HAS_ROOT_KEY: &str = "ottla.has.root.key.";
 
 /// Something that a broker needs in order to host certain topics.
@@ -24,19 +25,19 @@ const HAS_ROOT_KEY: &str = "ottla.has.root.key.";
 pub enum Capability {
     RootKey,
     Tier,
-    /// It encrypts topics that have no `ottla.encrypt` of their own.
+    /// The broker encrypts topics that do not set `ottla.encrypt` themselves.
     EncryptByDefault,
 }
 
 impl Capability {
     pub const ALL: [Capability; 3] = [Capability::RootKey, Capability::Tier, Capability::EncryptByDefault];
 
-    /// Its name in the output of commands.
+    /// The capability's name in command output.
     pub fn name(self) -> &'static str {
         self.feature().trim_start_matches("ottla.capability.")
     }
 
-    /// The broker setting that provides it.
+    /// The broker setting that provides this capability.
     pub fn setting(self) -> &'static str {
         match self {
             Capability::RootKey => "ottla.encryption.root.key",
@@ -45,7 +46,7 @@ impl Capability {
         }
     }
 
-    /// True if the broker is known to have it.
+    /// True if the broker is known to have this capability.
     pub fn is_declared(self, image: &ClusterImage, broker: &Broker) -> bool {
         let is_registered = broker.features.contains_key(self.feature());
         if self != Capability::EncryptByDefault {
@@ -54,15 +55,16 @@ impl Capability {
         Capability::RootKey.is_declared(image, broker) && dynamic_default(image, broker).unwrap_or(is_registered)
     }
 
-    /// True if any registered broker is known to have it.
+    /// True if any registered broker is known to have this capability.
     pub(crate) fn is_declared_by_any(self, image: &ClusterImage) -> bool {
         image.brokers.iter().any(|broker| self.is_declared(image, broker))
     }
 
-    /// True if a registered broker must not get a replica that requires it.
+    /// True if a registered broker must not get a replica that requires this capability.
     ///
     /// During an upgrade, a broker that declares nothing is assumed to have the root key and the tier that the cluster
-    /// uses: without them it fails visibly. Its default is not assumed, because a wrong guess would decrypt a topic.
+    /// uses, because without them it fails visibly. It is not assumed to encrypt by default, because a wrong guess
+    /// would decrypt a topic.
     pub(crate) fn is_missing(self, image: &ClusterImage, id: BrokerId) -> bool {
         let Some(broker) = image.brokers.by_id(id) else { return false };
         match declared_level(&broker.features) {
@@ -98,16 +100,16 @@ impl ReplicaRequirements {
         required
     }
 
-    /// What partitions that are added to an existing topic require.
+    /// Returns the requirements for partitions that are added to an existing topic.
     pub fn of_growth(image: &ClusterImage, topic: &Topic) -> ReplicaRequirements {
         let mut required = ReplicaRequirements::of_moves(image, topic, &replicas_of(topic).collect::<Vec<_>>());
-        // They have no records to decrypt, and a topic must be able to grow during an upgrade.
+        // New partitions have no records to decrypt, and a topic must be able to grow during an upgrade.
         required.0.retain(|capability| *capability != Capability::EncryptByDefault);
         required
     }
 
-    /// What a further replica of an existing partition requires, so that a move never decrypts it. A current
-    /// broker that declares nothing is assumed to be configured like the others.
+    /// Returns the requirements for an additional replica of an existing partition, so that a move never decrypts it. A
+    /// current replica's broker that declares nothing is assumed to be configured like the others.
     pub fn of_moves(image: &ClusterImage, topic: &Topic, replicas: &[BrokerId]) -> ReplicaRequirements {
         let settings = image.settings.of(ResourceKind::Topic, &topic.name);
         let mut required = ReplicaRequirements::of_settings(&settings);
@@ -138,7 +140,7 @@ impl ReplicaRequirements {
         self.0.iter().copied().find(|capability| capability.is_missing(image, id))
     }
 
-    /// Names the first of `brokers` that does not meet them, and the remedy.
+    /// Returns an error that names the first of `brokers` that does not meet the requirements, and the remedy.
     pub fn check(&self, image: &ClusterImage, brokers: impl IntoIterator<Item = BrokerId>) -> Result<(), String> {
         let unmet = brokers.into_iter().find_map(|id| Some((id, self.unmet(image, id)?)));
         unmet.map_or(Ok(()), |(id, capability)| Err(explain_missing(image, id, capability)))
@@ -162,7 +164,7 @@ pub fn has_root_key_everywhere(image: &ClusterImage, fingerprint: &str) -> bool 
     image.brokers.iter().all(|broker| broker.features.contains_key(&root_key_declaration(fingerprint).0))
 }
 
-/// Says in whole sentences why a broker cannot host a topic, and what to do.
+/// Returns a message, in complete sentences, that explains why a broker cannot host a topic and how to fix it.
 pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Capability) -> String {
     let topics = if capability == Capability::Tier { "A tiered topic" } else { "An encrypted topic" };
     let setting = capability.setting();
@@ -205,7 +207,7 @@ pub(crate) fn follows_root_key(image: &ClusterImage, topic: &str) -> bool {
         || declared.any(|name| name.strip_prefix(ENCRYPTED_REGISTRY) == Some(topic))
 }
 
-/// The broker of every replica of a topic, with repetitions.
+/// Iterates over the broker ids of all replicas of a topic, including duplicates.
 pub(crate) fn replicas_of(topic: &Topic) -> impl Iterator<Item = BrokerId> {
     topic.partitions.iter().flat_map(|partition| partition.replicas.iter().copied())
 }

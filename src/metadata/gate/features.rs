@@ -1,7 +1,7 @@
 //! The table of cluster-wide features: the level that each needs, and the records and settings that belong to it. Pure.
 //!
-//! Invariant: a feature counts as used only on evidence that a version without it cannot have written. Broker settings
-//! are no such evidence, because every version stores unknown ones; a balancing run is the one exception.
+//! Invariant: a feature is considered in use only on evidence that a version without it cannot have written. Broker
+//! settings are not such evidence, because every version stores unknown ones; a balancing run is the only exception.
 
 use super::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
@@ -23,7 +23,7 @@ pub(crate) const TIERED: &str = "remote.storage.enable";
 /// A feature that an older node would crash on, or would silently ignore.
 #[derive(Debug)]
 pub struct GatedFeature {
-    /// Completes "Cannot use …".
+    /// The name in error messages, where it follows "Cannot use".
     pub name: &'static str,
     /// The level of `ottla.version` that it needs.
     pub level: i16,
@@ -31,7 +31,7 @@ pub struct GatedFeature {
     topic_keys: &'static [&'static str],
     /// The dynamic broker settings that enable it.
     broker_keys: &'static [&'static str],
-    /// The names of the controller's notes on it, matched like `topic_keys`.
+    /// The names of the controller notes that belong to the feature, matched like `topic_keys`.
     notes: &'static [&'static str],
     /// Finds evidence of its use other than topic settings and notes.
     has_records: fn(&ClusterImage) -> bool,
@@ -166,7 +166,7 @@ impl GatedFeature {
     }
 
     /// True if the cluster already uses this feature. It may scan the settings of all topics, so the gate calls it only
-    /// while a node declares no level.
+    /// while some node declares no level.
     pub fn is_used(&self, image: &ClusterImage) -> bool {
         let has_note = |note: &&'static str| {
             image.settings.with_prefix(ResourceKind::Broker, note).any(|(name, _)| is_listed(&[note], name))
@@ -179,7 +179,8 @@ impl GatedFeature {
         (self.has_records)(image) || self.notes.iter().any(has_note) || of_topics.next().is_some()
     }
 
-    /// Rejects the feature, naming the nodes, unless all of them support it. `is_used` is [`GatedFeature::is_used`].
+    /// Rejects the feature unless all nodes support it. The error names those that do not. `is_used` is
+    /// [`GatedFeature::is_used`].
     pub fn check(&self, nodes: &NodeLevels, is_used: impl FnOnce() -> bool) -> Result<(), ApiError> {
         nodes.check(self.level, is_used).map_err(|why| {
             let message = format!("Cannot use {}: it requires {OTTLA_VERSION} {}, but {why}", self.name, self.level);

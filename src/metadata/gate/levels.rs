@@ -24,7 +24,8 @@ pub struct NodeLevels {
 }
 
 impl NodeLevels {
-    /// `own` is the node that runs this code, with its level: its registration may still be that of an older binary.
+    /// Collects the levels of all nodes. `own` is the local node and its level, passed separately because its
+    /// registration may still be that of an older binary.
     pub fn of(image: &ClusterImage, voters: &[BrokerId], own: Option<(BrokerId, i16)>) -> NodeLevels {
         let finalized = finalized_level(image);
         let noted = voter_levels(image);
@@ -35,8 +36,8 @@ impl NodeLevels {
         NodeLevels { finalized, nodes }
     }
 
-    /// Says why something that needs `level` cannot be used. A node that declares nothing supports only what `is_used`
-    /// finds in the cluster already.
+    /// Returns an error that explains why a feature that needs `level` cannot be used. A node that declares nothing
+    /// supports only the features that `is_used` finds already in use in the cluster.
     pub fn check(&self, level: i16, is_used: impl FnOnce() -> bool) -> Result<(), String> {
         match self.check_nodes(level) {
             Err(_) if level <= LEVEL_0_1 && is_used() => Ok(()),
@@ -47,7 +48,7 @@ impl NodeLevels {
         }
     }
 
-    /// Names the nodes that have not declared `level`.
+    /// Returns an error that names the nodes that have not declared `level`, if there are any.
     pub fn check_nodes(&self, level: i16) -> Result<(), String> {
         let older = self.nodes.iter().filter(|(_, declared)| declared.unwrap_or(0) < level);
         let older: Vec<String> = older.map(|(id, _)| format!("node {id}")).collect();

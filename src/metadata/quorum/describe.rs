@@ -1,6 +1,6 @@
-//! The quorum as its leader sees it: the voters, the observers, and how far each of them is.
+//! The quorum as its leader sees it: the voters, the observers, and the replication progress of each.
 //!
-//! Positions are those of the raft log: an offset here counts entries, not metadata records.
+//! Positions refer to the Raft log: an offset here counts entries, not metadata records.
 
 use openraft::Instant as _;
 use openraft::ServerState;
@@ -31,14 +31,14 @@ pub struct QuorumReplica {
     pub directory: KafkaUuid,
     /// The first entry that it does not have; -1 if that is not known.
     pub log_end: Offset,
-    /// When its last message came; -1 if never.
+    /// When its last message arrived; -1 if never.
     pub fetched_ms: WallMillis,
-    /// When it last had everything; -1 if never.
+    /// When it was last fully caught up; -1 if never.
     pub caught_up_ms: WallMillis,
 }
 
 impl RaftNode {
-    /// The quorum as this node sees it if it leads.
+    /// Returns the state of the quorum, or `None` if this node is not the leader.
     pub fn describe(&self) -> Option<QuorumState> {
         let now_ms = self.env.wall_ms();
         let now = self.raft.metrics().borrow_watched().clone();
@@ -96,7 +96,7 @@ impl RaftNode {
     /// The voters and where they listen, as far as this node knows.
     pub fn controllers(&self) -> Vec<(BrokerId, Vec<MemberEndpoint>)> {
         let endpoints = |(id, member): (VoterId, Member)| match self.sender.roster.address(&id) {
-            // A static voter listens where the settings say, on the listener that all of them have.
+            // A static voter listens at its configured address, on the listener that all voters share.
             Some(address) if member.endpoints.is_empty() => {
                 (BrokerId(id.node), vec![MemberEndpoint { listener: self.listener.to_string(), address }])
             }

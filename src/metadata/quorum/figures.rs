@@ -1,17 +1,17 @@
-//! What this node has sent to the quorum and committed in it, for metrics.
+//! Metrics on what this node has sent to the quorum and committed in it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_image::{ClusterRecord, MetadataRecord};
 
-/// Counters since the start.
+/// Quorum counters since startup.
 #[derive(Default)]
 pub struct QuorumFigures {
     /// Messages to other nodes of the quorum, and the bytes of their bodies.
     pub requests: AtomicU64,
     pub bytes_out: AtomicU64,
-    /// Their answers.
+    /// The responses to those messages, and their bytes.
     pub responses: AtomicU64,
     pub bytes_in: AtomicU64,
     /// Rounds that this node proposed and that were applied, and how long that took.

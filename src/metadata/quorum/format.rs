@@ -1,4 +1,5 @@
-//! The bytes the quorum keeps on disk. They are ours, so that an upgrade of the library rewrites no disk.
+//! The quorum's on-disk format. Ottla defines it, so that upgrading the Raft library never requires rewriting stored
+//! data.
 //!
 //! | key | value |
 //! |---|---|
@@ -12,7 +13,7 @@
 //! | `s` | the snapshot: the id of its last entry, the membership, the image |
 //! | `v` | the vote |
 //!
-//! Invariant: every value starts with a version byte; an unknown version is refused. Pure.
+//! Invariant: every value starts with a version byte; an unknown version is rejected. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,7 @@ pub const VOTE_KEY: &[u8] = b"v";
 /// The keys of all entries lie in `ENTRY_KEYS.0 ≤ key < ENTRY_KEYS.1`.
 pub const ENTRY_KEYS: (&[u8], &[u8]) = (b"e", b"f");
 
-/// The half-open key range of all voters that have promised something.
+/// The half-open key range of all known voters: those that have voted for this node or acknowledged something to it.
 pub const KNOWN_VOTER_KEYS: (&[u8], &[u8]) = (b"k", b"l");
 
 /// The value of a row whose presence is its only information.
@@ -49,13 +50,13 @@ pub const EMPTY_VALUE: &[u8] = &[VERSION];
 
 const VERSION: u8 = formats::METADATA_LOG_1.marker();
 
-/// A snapshot whose members have endpoints; version 0 had only their ids.
+/// The version of a snapshot whose members have endpoints. Version 0 had only their ids.
 const SNAPSHOT_VERSION: u8 = formats::QUORUM_SNAPSHOT_1.marker();
 
 mod kind {
     pub const BLANK: u8 = 0;
     pub const ROUND: u8 = 1;
-    /// Of members without endpoints: as it was written before there were any.
+    /// A membership entry without endpoints, as written before members had them.
     pub const BARE_MEMBERSHIP: u8 = 2;
     pub const MEMBERSHIP: u8 = 3;
 }
@@ -67,7 +68,7 @@ pub fn entry_key(index: u64) -> Vec<u8> {
     key
 }
 
-/// The key of a voter that has promised something.
+/// The key of a voter that has voted for this node or acknowledged something to it.
 pub fn known_voter_key(id: &VoterId) -> Vec<u8> {
     let mut key = FieldWriter::new();
     key.rest(KNOWN_VOTER_KEYS.0);
@@ -75,7 +76,7 @@ pub fn known_voter_key(id: &VoterId) -> Vec<u8> {
     key.into_bytes()
 }
 
-/// The voter that such a key names.
+/// Decodes the voter id from a known-voter key.
 pub fn known_voter(key: &[u8]) -> Result<VoterId, MalformedMetadata> {
     let mut fields = FieldReader::new(key.strip_prefix(KNOWN_VOTER_KEYS.0).unwrap_or_default());
     let id = voter(&mut fields)?;
@@ -83,12 +84,12 @@ pub fn known_voter(key: &[u8]) -> Result<VoterId, MalformedMetadata> {
     Ok(id)
 }
 
-/// One round of the controller, as an entry carries it.
+/// One round of the controller, as stored in a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proposal {
     /// The index of the image the records were decided from.
     pub stamp: ImageIndex,
-    /// When it was proposed: for people, never for decisions.
+    /// When the round was proposed. This is informational, and never used for decisions.
     pub wall_ms: WallMillis,
     pub records: Vec<ClusterRecord>,
 }
@@ -199,7 +200,7 @@ pub(super) fn snapshot_meta(
     Ok(SnapshotMeta { last_log_id, last_membership })
 }
 
-/// What the snapshot is of, and the bytes of its image.
+/// Decodes a snapshot into its Raft metadata and the bytes of its image.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<(SnapshotMeta, &[u8]), MalformedMetadata> {
     let mut fields = FieldReader::new(bytes);
     let meta = match fields.u8()? {
@@ -210,7 +211,7 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<(SnapshotMeta, &[u8]), MalformedM
     Ok((meta, fields.rest()))
 }
 
-/// The voters that a dynamic quorum begins with.
+/// Encodes the initial voters of a dynamic quorum.
 pub fn encode_first_voters(voters: &BTreeMap<VoterId, Member>) -> Vec<u8> {
     let mut out = FieldWriter::new();
     out.u8(VERSION);
@@ -225,14 +226,14 @@ pub fn decode_first_voters(bytes: &[u8]) -> Result<BTreeMap<VoterId, Member>, Ma
     Ok(voters)
 }
 
-/// What a node remembers of its history beside its log.
+/// What a node stores about its metadata history, separately from its log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HistoryRow {
     /// The history of the last image that it pulled.
     pub history: Option<History>,
-    /// Its cluster has been founded.
+    /// True if the node's cluster has been bootstrapped.
     pub is_founded: bool,
-    /// Why it must not start, as a sentence for the operator.
+    /// Why the node must not start, as a message for the operator.
     pub exclusion: Option<String>,
 }
 
@@ -262,7 +263,7 @@ pub(super) fn history(fields: &mut FieldReader<'_>) -> Result<History, Malformed
     History::parse(fields.str()?).ok_or(MalformedMetadata("invalid metadata history"))
 }
 
-/// Records that a new cluster begins with, in the place of the program's own defaults.
+/// Encodes the records that a new cluster starts with instead of Ottla's defaults.
 pub fn encode_bootstrap(records: &[MetadataRecord]) -> Vec<u8> {
     let mut out = FieldWriter::new();
     out.u8(VERSION);

@@ -1,7 +1,8 @@
-//! The founding of a quorum: a voter with an empty log finds out whether its cluster is new.
+//! Quorum bootstrap: a voter with an empty log determines whether its cluster is new.
 //!
-//! Invariant: this node neither stands nor votes for an empty log before it has asked the other voters, and never after
-//! one of them has shown that the cluster was founded. Then it waits for a leader to send it the log.
+//! Invariant: this node neither becomes a candidate nor votes for an empty log before it has queried the other voters,
+//! and never does so after one of them has shown that the cluster was already bootstrapped. In that case it waits for a
+//! leader to send it the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,41 +22,43 @@ use ottla_image::ImageIndex;
 use ottla_image::history::History;
 use ottla_peer::Address;
 
-/// How long a voter may take to answer, and the pause before it is asked again.
+/// How long a voter may take to respond, and the pause before it is queried again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a majority of empty voters waits for one that refuses connections: it may be starting.
+/// How long a majority of voters with empty logs waits for a voter that refuses connections, because it may be
+/// starting.
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long it waits for one that does not answer: it may hang. Well below `initial.broker.registration.timeout.ms`.
+/// How long that majority waits for a voter that does not respond, because it may be hung. Well below
+/// `initial.broker.registration.timeout.ms`.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What another controller has, as far as one question tells.
+/// The state of another controller's log, as far as a single query shows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum PeerLog {
     Empty,
-    /// The cluster has been founded.
+    /// The cluster has been bootstrapped.
     Founded,
-    /// Entries, of which none is known to be committed.
+    /// The log has entries, but none is known to be committed.
     Uncommitted,
     Silent,
     Absent,
 }
 
 impl RaftNode {
-    /// True if the log has no entry but the first voters.
+    /// True if the log has no entry other than the initial voters.
     pub(super) fn has_empty_log(&self) -> bool {
         self.raft.metrics().borrow_watched().last_log_index.is_none_or(|last| last == 0)
     }
 
-    /// The history that this node gives to a cluster whose first controller it becomes.
+    /// Returns the metadata history that this node assigns to a cluster if it becomes its first controller.
     pub fn new_history(&self) -> History {
         let is_partial = *self.sender.founding.lock() != Founding::ByAll;
         History { id: self.env.random_uuid(), founded_ms: self.env.wall_ms(), is_partial, recoveries: Vec::new() }
     }
 
-    /// Asks the other controllers once; false if one of them shows that the cluster has been founded.
+    /// Queries the other controllers once. Returns false if one of them shows that the cluster has been bootstrapped.
     pub(super) async fn may_found_alone(&self, seeds: &[Address]) -> bool {
         let logs = if self.sender.guard.is_joining() { Vec::new() } else { self.ask_all(seeds).await };
         let is_founded = self.sender.guard.is_joining() || logs.contains(&PeerLog::Founded);
@@ -67,7 +70,8 @@ impl RaftNode {
         !is_founded
     }
 
-    /// Founds a quorum of `members` together with the voters at `others`, unless the cluster has been founded.
+    /// Bootstraps a quorum of `members` together with the voters at `others`, unless the cluster has already been
+    /// bootstrapped.
     pub(super) async fn found_or_join(&self, members: BTreeMap<VoterId, Member>, others: Vec<Address>) {
         match self.await_founding(&others).await {
             Some(founding) => self.found(members, founding).await,
@@ -76,8 +80,8 @@ impl RaftNode {
         }
     }
 
-    /// The same for a static voter whose `directory` only a script has formatted. It joins a cluster that has been
-    /// founded only if no other voter knows it, and casts no vote until then.
+    /// Bootstraps or joins the quorum as a static voter whose `directory` was formatted only by a script. It joins an
+    /// existing cluster only if no other voter knows it, and casts no vote until then.
     pub(super) async fn found_or_join_unconfirmed(
         &self,
         members: BTreeMap<VoterId, Member>,
@@ -98,8 +102,9 @@ impl RaftNode {
         self.allow_votes();
     }
 
-    /// Founds a dynamic quorum of `controllers` once all of them have an empty log, unless the cluster has been
-    /// founded. Only the first of them names the voters, so there is one list of directories even if a disk changes.
+    /// Bootstraps a dynamic quorum of `controllers` once all of them have an empty log, unless the cluster has already
+    /// been bootstrapped. Only the first controller defines the voters, so there is one list of directories even if a
+    /// disk changes.
     pub(super) async fn found_named_or_join(&self, controllers: BTreeMap<BrokerId, Address>) {
         let me = self.sender.me;
         let others = controllers.iter().filter(|(node, _)| node.0 != me.node);
@@ -117,7 +122,8 @@ impl RaftNode {
                     return self.tell_directory(first).await;
                 }
                 if let Some(members) = self.with_directories(&controllers) {
-                    // The others vote only once they have asked again. A refusal would cost an election timeout.
+                    // The others vote only after they have queried again. A rejected vote would cost an election
+                    // timeout.
                     self.env.sleep(2 * REQUEST_PAUSE).await;
                     return self.found(members, Founding::ByAll).await;
                 }
@@ -129,13 +135,14 @@ impl RaftNode {
         }
     }
 
-    /// Pulls once from the `first` controller. The puller comes to it, too, but waits a second at each other controller
-    /// on its way; it makes up for a failure here.
+    /// Pulls once from the `first` controller, which thereby learns this node's directory. The regular pull loop also
+    /// reaches it and makes up for a failure here, but first waits a second at each other controller.
     async fn tell_directory(&self, first: &Address) {
         let _ = self.sender.call(&self.sender.peer(first.clone()), None, &pull_at_once(), REQUEST_TIMEOUT).await;
     }
 
-    /// The controllers as voters, once each of them has pulled from this one and so told its directory.
+    /// Returns the controllers as voters, once each of them has pulled from this node and thereby reported its
+    /// directory.
     fn with_directories(&self, controllers: &BTreeMap<BrokerId, Address>) -> Option<BTreeMap<VoterId, Member>> {
         let pulling = self.observers.recent(self.env.wall_ms());
         let voter = |(node, address): (&BrokerId, &Address)| {
@@ -146,7 +153,8 @@ impl RaftNode {
         controllers.iter().map(voter).collect()
     }
 
-    /// Waits until enough of the other voters have an empty log; `None` if the cluster has been founded.
+    /// Waits until enough of the other voters have an empty log. Returns `None` if the cluster has already been
+    /// bootstrapped.
     async fn await_founding(&self, others: &[Address]) -> Option<Founding> {
         let mut majority_since = None;
         while self.has_empty_log() {
@@ -194,7 +202,7 @@ impl RaftNode {
     async fn found(&self, members: BTreeMap<VoterId, Member>, founding: Founding) {
         *self.sender.founding.lock() = founding;
         match self.raft.initialize(members).await {
-            // A candidate or a leader was quicker, or an earlier process got this far.
+            // Another candidate or leader was faster, or an earlier process already initialized the log.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(RaftError::Fatal(fatal)) => {
                 tracing::info!(%fatal, "the Raft node stopped before the quorum was formed")
@@ -212,14 +220,14 @@ impl RaftNode {
         }
     }
 
-    /// Tells the other controllers this node's provenance, so that a conflict shows before any election.
+    /// Sends this node's provenance to the other controllers, so that a conflict is detected before any election.
     pub(super) fn greet(&self, seeds: &[Address]) {
         let mut others = self.sender.roster.addresses();
         let own = self.sender.roster.address(&self.sender.me);
         others.extend(seeds.iter().cloned());
         for address in others.into_iter().filter(|address| Some(address) != own.as_ref()) {
             let sender = self.sender.clone();
-            // A conflict is acted on where it is noticed, and a voter that is away is no concern here.
+            // A conflict is handled where it is detected, and an unavailable voter does not matter here.
             self.env.spawn(async move {
                 sender.call(&sender.peer(address), None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await
             });
@@ -234,7 +242,7 @@ impl RaftNode {
         let peer = self.sender.peer(address.clone());
         let mut response = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
         if matches!(response, Err(CallFailed::UnknownRequest(_))) {
-            // An older release tells no provenance, but what it has committed.
+            // An older release does not report its provenance, but does return what it has committed.
             response = self.sender.try_call(&peer, None, &pull_at_once(), REQUEST_TIMEOUT).await;
         }
         match response {
@@ -248,8 +256,9 @@ impl RaftNode {
         }
     }
 
-    /// Waits until every other voter has said that it does not know this node; false if one does, and this node ends.
-    /// `advice` says how the operator confirms the directory. After the `deadline` the voters that answer are enough.
+    /// Waits until every other voter has reported that it does not know this node. If one does, stops this node and
+    /// returns false. `advice` explains how the operator can confirm the directory. After the `deadline`, the voters
+    /// that respond are enough.
     pub(super) async fn is_unknown_to(
         &self,
         others: &BTreeMap<BrokerId, Address>,
@@ -290,7 +299,7 @@ impl RaftNode {
     }
 }
 
-/// Asks for all that a controller has committed, and does not wait for more.
+/// Builds a request for everything that a controller has committed, without waiting for more.
 fn pull_at_once() -> PeerRequest {
     PeerRequest::Pull(PullRequest { index: ImageIndex::default(), next_entry: 0, wait_ms: 0 })
 }

@@ -1,7 +1,8 @@
-//! Keeps this node within one history of its cluster, and ends it when that history has no future.
+//! Keeps this node within a single metadata history of its cluster, and stops the node when that history cannot
+//! continue.
 //!
-//! Invariants: a node that is excluded stays so across restarts, until `ottla recover` decides; a node without a log
-//! remembers on its disk which history its partitions belong to.
+//! Invariants: an excluded node stays excluded across restarts, until the operator runs `ottla recover`; a node without
+//! a log stores on disk which history its partitions belong to.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,10 +23,10 @@ use ottla_base::ids::BrokerId;
 use ottla_base::meta_store::MetaStore;
 use ottla_image::history::History;
 
-/// Most nodes of other histories that are remembered.
+/// The maximum number of nodes with other histories that are remembered.
 const STRANGERS_MAX: usize = 64;
 
-/// How long a node without a quorum still answers the others, which may have to end because of it.
+/// How long a node without a quorum keeps responding to the others, which may have to stop because of it.
 const LAST_RESPONSES: Duration = Duration::from_secs(2);
 
 const REJOIN: &str = "run `ottla recover --rejoin` on this node. That command moves the node's metadata to a backup \
@@ -43,16 +44,16 @@ pub struct HistoryGuard {
     row: Mutex<HistoryRow>,
     /// Held while the row is written.
     writing: tokio::sync::Mutex<()>,
-    /// Another voter has shown that the cluster has been founded.
+    /// True once another voter has shown that the cluster has been bootstrapped.
     has_seen_founding: AtomicBool,
-    /// Nodes of other histories that the log has named.
+    /// The nodes with other histories that have already been logged.
     reported: Mutex<BTreeSet<i32>>,
     /// Voters that have another history.
     lost_voters: Arc<Mutex<BTreeSet<i32>>>,
     end_reason: watch::Sender<Option<String>>,
 }
 
-/// What a guard is opened with.
+/// The arguments for opening a history guard.
 pub struct GuardParts {
     pub node: BrokerId,
     pub store: Arc<dyn MetaStore>,
@@ -63,7 +64,7 @@ pub struct GuardParts {
 }
 
 impl HistoryGuard {
-    /// Reads what the store remembers, and refuses a node that is excluded. Blocks on the disk.
+    /// Reads the stored history, and fails if this node is excluded. Blocks on disk I/O.
     pub fn open(env: &Env, parts: GuardParts) -> Result<Arc<HistoryGuard>, StartError> {
         let GuardParts { node, store, published, roster, seeds } = parts;
         let row = store.get(format::HISTORY_KEY)?.map(|row| format::decode_history(&row));
@@ -97,23 +98,24 @@ impl HistoryGuard {
         Provenance { node: self.node, history, has_log, is_founded }
     }
 
-    /// True if this node's disk says that it joins a cluster that exists.
+    /// True if this node's disk records that it is joining an existing cluster.
     pub fn is_joining(&self) -> bool {
         self.row.lock().is_founded
     }
 
-    /// Notes what a voter has told of itself: this node helps to elect no empty log once the cluster is founded.
+    /// Records the provenance that a voter has reported. Once the cluster is bootstrapped, this node does not help to
+    /// elect a candidate with an empty log.
     pub fn note_voter(&self, voter: &Provenance) {
         self.has_seen_founding.fetch_or(voter.is_founded, Ordering::AcqRel);
     }
 
-    /// Remembers, durably, that the cluster has been founded.
+    /// Durably records that the cluster has been bootstrapped.
     pub async fn note_founded(&self) -> io::Result<()> {
         self.write(|row| row.is_founded = true).await
     }
 
-    /// Remembers, durably, the history of an image that is about to be published. Refuses another history: a
-    /// controller compares histories when a pull arrives, and may have none until later.
+    /// Durably records the history of an image that is about to be published. Rejects a conflicting history, because a
+    /// controller compares histories when a pull arrives, and may not have one until later.
     pub async fn note_pulled(&self, history: Option<History>) -> io::Result<()> {
         let own = self.provenance();
         if own.conflicts_with(&Provenance { history: history.clone(), has_log: true, ..Provenance::default() }) {
@@ -147,8 +149,8 @@ impl HistoryGuard {
         };
         let members = self.roster.members();
         let has_voted = members.keys().any(|voter| voter.node == other.node && self.roster.knows(voter));
-        // A registration tells no history, and may overtake the first message of its node. One that was followed by
-        // nothing, not even by its unfencing, proves nothing.
+        // A registration carries no history, and may overtake its node's first message. A registration followed by no
+        // other record, not even the broker's unfencing, proves nothing.
         let image = self.published.image();
         let broker = image.brokers.by_id(BrokerId(other.node));
         let has_taken_part = has_voted || broker.is_some_and(|broker| broker.epoch + 1 < image.index.next_offset);
@@ -181,7 +183,7 @@ impl HistoryGuard {
         }
     }
 
-    /// Ends this node if the voters that are left are no majority.
+    /// Records that a voter has another history, and stops this node if the remaining voters are not a majority.
     fn lose_voter(&self, node: i32, voters: usize) {
         let mut lost = self.lost_voters.lock();
         if lost.insert(node) && lost.len() * 2 >= voters {
@@ -196,7 +198,7 @@ impl HistoryGuard {
             let end_reason = self.end_reason.clone();
             self.env.spawn(async move {
                 env.sleep(LAST_RESPONSES).await;
-                // It may have been a copy that spoke in the name of a voter.
+                // The conflicting messages may have come from a copy that used a voter's id.
                 if lost.lock().len() * 2 >= voters {
                     end_reason.send_replace(Some(why));
                 }
@@ -204,7 +206,7 @@ impl HistoryGuard {
         }
     }
 
-    /// Waits until this node must serve nothing any more, and says why.
+    /// Waits until this node must stop serving, and returns the reason.
     pub async fn ended(&self) -> String {
         let mut end_reason = self.end_reason.subscribe();
         // The sender lives in `self`: waiting cannot fail.

@@ -1,4 +1,5 @@
-//! A snapshot that arrives in pieces. Invariants: one is under way at a time; it takes no more memory than has arrived.
+//! Reassembles a snapshot that arrives in chunks. Invariants: only one transfer is in progress at a time; it uses no
+//! more memory than the data received so far.
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
@@ -6,10 +7,10 @@ use parking_lot::Mutex;
 use crate::quorum::messages::SnapshotPart;
 use crate::quorum::types::{RaftSnapshot, SnapshotMeta, Vote, VoterId};
 
-/// The largest snapshot that is taken.
+/// The largest snapshot that is accepted.
 pub const SNAPSHOT_BYTES_MAX: u64 = u32::MAX as u64;
 
-/// The pieces of a snapshot that have arrived.
+/// The chunks of a snapshot that have been received so far.
 #[derive(Default)]
 pub struct IncomingSnapshot(Mutex<Option<SnapshotPieces>>);
 
@@ -21,7 +22,7 @@ struct SnapshotPieces {
 }
 
 impl IncomingSnapshot {
-    /// Adds a piece; returns the snapshot once it is complete. The error is a message for the sender, which starts
+    /// Adds a chunk, and returns the snapshot once it is complete. The error is a message for the sender, which starts
     /// over.
     pub fn add(&self, from: VoterId, part: SnapshotPart) -> Result<Option<RaftSnapshot>, String> {
         let SnapshotPart { vote, meta, total_bytes, at, bytes } = part;

@@ -1,8 +1,8 @@
-//! The raft log, the vote and the commit point.
+//! Storage for the Raft log, the vote and the commit point.
 //!
-//! Invariants: the log since the last purge is in memory (snapshots keep it short), and the disk follows in the order
-//! things were done; an append and a vote count only once they are synced; the commit point and purges need no sync of
-//! their own, because raft recomputes the one and repeats the other.
+//! Invariants: the log since the last purge is held in memory (snapshots keep it short), and changes are written to
+//! disk in the order they were made. An append or a vote takes effect only once it is synced. The commit point and
+//! purges need no sync of their own, because Raft recomputes the former and repeats the latter.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -20,7 +20,7 @@ use crate::quorum::writer::StoreWriter;
 use ottla_base::meta_store::{MetaStore, StoreWrite};
 use ottla_base::sabotage;
 
-/// Bytes of entries that are sent to another member at once, but for one that is larger.
+/// The maximum bytes of entries sent to another member in one message, unless a single entry is larger.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 fn entry_bytes(entry: &LogEntry) -> usize {
@@ -62,7 +62,7 @@ impl LogStore {
         Ok(LogStore { log: Arc::new(Mutex::new(log)), writer })
     }
 
-    /// Takes the entries with these indexes out of memory and returns the writes that take them off the disk.
+    /// Removes the entries with these indexes from memory, and returns the writes that delete them from disk.
     fn forget(&self, indexes: impl RangeBounds<u64>) -> Vec<StoreWrite> {
         let mut log = self.log.lock();
         let gone: Vec<u64> = log.entries.range(indexes).map(|(index, _)| *index).collect();
@@ -81,7 +81,7 @@ impl RaftLogReader<QuorumTypes> for LogStore {
         Ok(self.log.lock().entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
-    /// What goes into one message: bounded by bytes, because a round may have thousands of records.
+    /// Returns the entries for one message, limited by size in bytes because a round may have thousands of records.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
         let log = self.log.lock();
         let mut bytes = 0;

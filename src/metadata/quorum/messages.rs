@@ -1,12 +1,12 @@
-//! The messages that members of the quorum and observers exchange over the private API.
+//! The messages that quorum members and observers exchange over the private API.
 //!
-//! The bytes are ours, so that nodes with different releases of the library understand each other. A request is
-//! version u8, cluster id, sender (node and directory), addressee (the same, if only one node may answer), kind u8,
-//! fields. The sender's provenance comes before the kind, as a kind of its own: a release that does not know it refuses
-//! the request, and gets it again without. A response is version u8, a flag whether the request was served, then the
-//! fields or a sentence why not.
+//! Ottla defines the encoding, so that nodes with different releases of the Raft library can communicate. A request
+//! consists of: version u8, cluster id, sender (node and directory), recipient (in the same form, if only one node may
+//! respond), kind u8, fields. The sender's provenance precedes the kind, encoded as a kind of its own: a release that
+//! does not know it rejects the request, which is then resent without it. A response consists of: version u8, a flag
+//! that says whether the request was served, then the fields or an error message.
 //!
-//! Invariant: what comes from another node is never trusted: lengths are checked against what is there. Pure.
+//! Invariant: data from another node is never trusted: lengths are checked against the bytes that are present. Pure.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +23,10 @@ use ottla_peer::Address;
 
 const VERSION: u8 = 0;
 
-/// Why every release refuses a request that it does not know.
+/// The error message with which every release rejects an unknown request.
 pub const UNKNOWN_REQUEST: &str = "a request of an unknown kind: sent by a newer release";
 
-/// The fewest bytes of an entry and of a round, with their lengths.
+/// The minimum encoded sizes of an entry and of a round, including their length prefixes.
 const ENTRY_BYTES_MIN: usize = 42;
 const ROUND_BYTES_MIN: usize = 29;
 
@@ -45,7 +45,7 @@ mod kind {
     pub const PIECE: u8 = 12;
 }
 
-/// The sender of a request, and its addressee.
+/// The sender and the recipient of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
     /// Zero if the sender does not know it yet.
@@ -53,7 +53,7 @@ pub struct Envelope {
     pub from: VoterId,
     /// The only node that may serve the request.
     pub to: Option<VoterId>,
-    /// Of the sender; `None` if it or the addressee is of a release that knows no histories.
+    /// The sender's provenance. `None` if the sender or the recipient runs a release without metadata histories.
     pub provenance: Option<Provenance>,
 }
 
@@ -66,16 +66,16 @@ pub enum PeerRequest {
     Snapshot(SnapshotPart),
     Transfer(TransferLeaderRequest<QuorumTypes>),
     Pull(PullRequest),
-    /// The same from an observer that understands [`PullPayload::Pieces`].
+    /// A pull from an observer that understands [`PullPayload::Pieces`].
     PullInPieces(PullRequest),
-    /// The piece at byte `at` of the image that ends at the offset `end`.
+    /// Requests the chunk at byte `at` of the image that ends at the offset `end`.
     Piece {
         end: i64,
         at: u64,
     },
-    /// Whether the other knows the sender: a voter that starts with nothing wants to know.
+    /// Queries whether the recipient knows the sender. Sent by a voter that starts with an empty directory.
     KnowsSender,
-    /// The provenance of the other.
+    /// Requests the recipient's provenance.
     Provenance,
     /// A change of the voters, sent to the leader.
     Change {
@@ -84,14 +84,14 @@ pub enum PeerRequest {
     },
 }
 
-/// A piece of a snapshot.
+/// A chunk of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotPart {
-    /// Of the leader that sends it.
+    /// The vote of the leader that sends the snapshot.
     pub vote: Vote,
     pub meta: SnapshotMeta,
     pub total_bytes: u64,
-    /// Where in the snapshot `bytes` begin.
+    /// The position of `bytes` within the snapshot.
     pub at: u64,
     pub bytes: Bytes,
 }
@@ -111,7 +111,7 @@ pub struct PullRequest {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerResponse {
     Append(AppendEntriesResponse<QuorumTypes>),
-    /// To both kinds of vote.
+    /// The response to both a vote and a pre-vote request.
     Vote(VoteResponse<QuorumTypes>),
     /// The vote of the receiver: a higher one means that the sender no longer leads.
     Snapshot(Vote),
@@ -119,12 +119,13 @@ pub enum PeerResponse {
     Transfer(bool),
     Pull(PullResponse),
     Piece(Bytes),
-    /// True if the sender has voted for the other, or acknowledged something to it: it had a disk with a log then.
+    /// True if the sender has voted for the recipient or acknowledged something to it, which shows that it had a disk
+    /// with a log then.
     KnowsSender(bool),
-    /// Also the answer to any request of a node whose provenance conflicts with it.
+    /// The recipient's provenance. Also the response to any request from a node whose provenance conflicts with it.
     Provenance {
         provenance: Provenance,
-        /// The log has more than the first voters.
+        /// True if the log has entries other than the initial voters.
         has_entries: bool,
     },
     /// A Kafka error code, 0 if the change was made, and its message.
@@ -134,12 +135,12 @@ pub enum PeerResponse {
     },
 }
 
-/// The metadata after the index of a pull.
+/// The metadata that follows the image index in a pull request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PullResponse {
     /// The newest leader that the controller knows, and where it listens.
     pub leader: Option<(BrokerId, Option<Address>)>,
-    /// The voters, and where they listen if that is no setting.
+    /// The voters, with their endpoints unless those are statically configured.
     pub voters: BTreeMap<VoterId, Member>,
     /// The first entry of the raft log that is not part of what is sent.
     pub next_entry: u64,
@@ -152,11 +153,11 @@ pub enum PullPayload {
     Rounds(Vec<EncodedRound>),
     /// The image as bytes, because the index of the pull is too old.
     Snapshot(Bytes),
-    /// The same for an image that ends at the offset `end`, and is too large for one response.
+    /// The image is too large for one response and must be fetched in chunks. It ends at the offset `end`.
     Pieces { end: i64, total_bytes: u64 },
 }
 
-/// Bytes as the writer made them; a request is small but for its entries.
+/// Encodes a request, returning the writer's bytes as they are. A request is small except for its entries.
 pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
     let mut out = FieldWriter::new();
     out.u8(VERSION);
@@ -273,7 +274,7 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
     Ok((Envelope { cluster_id, from, to, provenance }, request))
 }
 
-/// The bytes of a response, or of the reason why there is none.
+/// Encodes a response, or the error message for a request that was not served.
 pub fn encode_response(response: &Result<PeerResponse, String>) -> Bytes {
     let mut out = FieldWriter::new();
     out.u8(VERSION);

@@ -1,7 +1,7 @@
-//! The only door to raft, which keeps the metadata log.
+//! The only interface to Raft, which maintains the metadata log.
 //!
-//! Voters are *static* (every node has the same list of them in its settings, and begins with it) or *dynamic* (they
-//! are in the log, and change by requests; KIP-853). Invariant: nothing outside this folder names openraft.
+//! Voters are either *static* (every node is configured with the same list and starts from it) or *dynamic* (stored in
+//! the log and changed by requests; KIP-853). Invariant: nothing outside this directory refers to openraft.
 
 pub mod describe;
 pub mod figures;

@@ -1,7 +1,8 @@
-//! Raft messages to other members: over the private API, one connection per purpose.
+//! Sends Raft messages to other members over the private API, with one connection per purpose.
 //!
-//! Invariants: every message has a deadline, because a lost answer would otherwise stop replication to that member for
-//! ever; a promise of another voter counts only after this node has noted it durably.
+//! Invariants: every message has a deadline, because a lost response would otherwise stop replication to that member
+//! forever. Another voter's promise (a vote or an acknowledgement) takes effect only after this node has recorded it
+//! durably.
 
 use std::future::Future;
 use std::pin::pin;
@@ -29,22 +30,22 @@ use ottla_base::sabotage;
 use ottla_peer::{Address, Connector, Peer, PeerFailed};
 use ottla_wire::PRIVATE_API;
 
-/// How long an append with entries may take: the other side syncs its disk.
+/// The timeout for an append with entries, for which the receiver syncs its disk.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long one piece of a snapshot may take; the last one is written to disk.
+/// The timeout for one snapshot chunk. The last chunk includes writing to disk.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Bytes of a snapshot that are sent at once.
+/// The size of one snapshot chunk in bytes.
 const SNAPSHOT_PART_BYTES: usize = 1 << 20;
 
-/// Sends messages of this node.
+/// Sends this node's quorum messages.
 #[derive(Clone)]
 pub struct Sender {
     pub env: Env,
     pub connector: Connector,
     pub me: VoterId,
-    /// The cluster this node was told to belong to; zero if it was told none.
+    /// The configured cluster id; zero if none is configured.
     pub cluster_id: KafkaUuid,
     pub published: Arc<Published>,
     pub roster: Arc<Roster>,
@@ -52,7 +53,7 @@ pub struct Sender {
     pub founding: Arc<Mutex<Founding>>,
 }
 
-/// Which voters have told this node that their logs are empty.
+/// How many voters have reported to this node that their logs are empty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Founding {
     #[default]
@@ -61,11 +62,11 @@ pub enum Founding {
     ByAll,
 }
 
-/// Why a request was not served, with a sentence for the log.
+/// Why a request was not served, with a message for the log.
 pub enum CallFailed {
-    /// The other node has neither answered nor refused the connection.
+    /// The other node has neither responded nor refused the connection.
     Unanswered(String),
-    /// The other node is of a release that does not know the request.
+    /// The other node runs a release that does not know the request.
     UnknownRequest(String),
     Other(String),
 }
@@ -82,7 +83,7 @@ impl Sender {
         self.connector.peer(address, &format!("quorum-{}", self.me.node))
     }
 
-    /// Sends a request to `peer`; the error is a sentence for the log.
+    /// Sends a request to `peer`. The error is a message for the log.
     pub async fn call(
         &self,
         peer: &Peer,
@@ -94,7 +95,8 @@ impl Sender {
         response.map_err(|(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
     }
 
-    /// As [`Sender::call`], for a caller that tells failures apart. A node of another history is a failure.
+    /// Like [`Sender::call`], for callers that distinguish between failures. A response from a node with another
+    /// history is a failure.
     pub async fn try_call(
         &self,
         peer: &Peer,
@@ -123,12 +125,12 @@ impl Sender {
         Ok(response)
     }
 
-    /// True if this node knows that its cluster has been founded.
+    /// True if this node knows that its cluster has been bootstrapped.
     pub fn is_founded(&self) -> bool {
         self.guard.provenance().is_founded && !sabotage::on(sabotage::FoundedUnasked)
     }
 
-    /// Refuses a candidate with an empty log, be it this node or another, unless the cluster is new.
+    /// Rejects a candidate with an empty log, whether it is this node or another, unless the cluster is new.
     pub fn check_candidate(&self, request: &VoteRequest<QuorumTypes>) -> Result<(), String> {
         let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
         if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
@@ -182,7 +184,7 @@ impl RaftNetworkFactory<QuorumTypes> for MemberConnections {
 pub struct MemberConnection {
     sender: Sender,
     target: VoterId,
-    /// Its address when the connection was made.
+    /// The member's address at the time the connection was created.
     known: Option<Address>,
     peer: Option<Peer>,
 }
@@ -203,7 +205,7 @@ impl MemberConnection {
         response.map_err(unreachable)
     }
 
-    /// Notes that the target has promised something.
+    /// Records that the target has granted a vote or acknowledged entries.
     async fn note_promise(&self) -> Result<(), Failed> {
         self.sender.roster.note_promise(self.target).await.map_err(Failed::from_string)
     }

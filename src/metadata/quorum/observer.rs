@@ -24,7 +24,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Starts to pull; returns before anything is known.
+    /// Starts pulling metadata, and returns before any has been received.
     pub async fn start(
         connector: &Connector,
         me: VoterId,
@@ -59,7 +59,7 @@ impl Observer {
         Ok(Observer { published, leader, guard })
     }
 
-    /// Waits until the controllers turn out to have another history of the cluster, and says so.
+    /// Waits until the controllers turn out to have a different metadata history, and returns the reason to stop.
     pub async fn ended(&self) -> String {
         self.guard.ended().await
     }
@@ -68,7 +68,7 @@ impl Observer {
         &self.published
     }
 
-    /// The newest leader that a controller named, and where it listens.
+    /// The newest leader that a controller has reported, and its address.
     pub fn leader(&self) -> Option<(BrokerId, Option<Address>)> {
         self.leader.lock().clone()
     }

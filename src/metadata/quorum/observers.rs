@@ -1,5 +1,5 @@
-//! What a node remembers of the progress of others: the pulls of nodes outside the quorum, and when members had
-//! everything.
+//! Tracks the replication progress of other nodes: the pulls of nodes outside the quorum, and when members were last
+//! caught up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use ottla_base::ids::WallMillis;
 /// An observer is forgotten when it has not pulled for this long (`QuorumController`'s observers).
 const OBSERVER_MEMORY: Duration = Duration::from_secs(300);
 
-/// Observers that are remembered.
+/// The maximum number of observers that are remembered.
 const OBSERVERS_MAX: usize = 4096;
 
-/// The progress of a node outside the quorum, by its pulls.
+/// The progress of a node outside the quorum, as seen from its pulls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ObserverProgress {
     /// The first entry that it does not have.
     pub next_entry: u64,
     pub pulled_ms: WallMillis,
-    /// When it last had everything that there was when it asked; -1 if never.
+    /// When it last had all entries that existed at the time of its request; -1 if never.
     pub caught_up_ms: WallMillis,
-    /// Behind the last entry that there was when it pulled.
+    /// The end of the log at the time of its last pull.
     end: u64,
 }
 
@@ -37,7 +37,8 @@ impl Observers {
         let mut observers = self.0.lock();
         let caught_up_ms = match observers.get(&from) {
             _ if next_entry >= end => now_ms,
-            // As Kafka's leader counts (`LeaderState.ReplicaState`): new entries all the time do not keep it behind.
+            // Same rule as Kafka's leader (`LeaderState.ReplicaState`): a constant stream of new entries does not make
+            // the observer count as lagging.
             Some(known) if next_entry >= known.end => known.pulled_ms,
             Some(known) => known.caught_up_ms,
             None => -1,
@@ -59,12 +60,12 @@ fn is_recent(known: &ObserverProgress, now_ms: WallMillis) -> bool {
     known.pulled_ms >= now_ms - OBSERVER_MEMORY.as_millis() as i64
 }
 
-/// When other members last had everything, as far as this node saw while it led.
+/// When other members were last caught up, as observed by this node while it was the leader.
 #[derive(Default)]
 pub struct CaughtUpTimes(Mutex<BTreeMap<VoterId, WallMillis>>);
 
 impl CaughtUpTimes {
-    /// Notes that a member had everything; returns the newest such time.
+    /// Records that a member was caught up at `at_ms`, and returns the latest such time.
     pub fn note(&self, id: VoterId, at_ms: WallMillis) -> WallMillis {
         let mut known = self.0.lock();
         let newest = known.entry(id).or_insert(at_ms);
@@ -72,7 +73,7 @@ impl CaughtUpTimes {
         *newest
     }
 
-    /// When a member last had everything; -1 if never.
+    /// When a member was last caught up; -1 if never.
     pub fn of(&self, id: VoterId) -> WallMillis {
         self.0.lock().get(&id).copied().unwrap_or(-1)
     }

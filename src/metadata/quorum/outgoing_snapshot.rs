@@ -1,7 +1,7 @@
-//! A large image that observers pull in pieces.
+//! A large image that observers pull in chunks.
 //!
-//! Invariants: one is kept at a time, for all observers, and only while they ask for it. Encoding goes on if the
-//! request that began it has timed out, so the next attempt finds the result.
+//! Invariants: only one encoded image is kept at a time, shared by all observers, and only while they keep requesting
+//! it. Encoding continues even if the request that started it has timed out, so the next attempt finds the result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use crate::quorum::messages::PullPayload;
 use ottla_base::env::Env;
 use ottla_image::{ClusterImage, ImageIndex};
 
-/// The bytes of one piece. A smaller image is sent whole.
+/// The size of one chunk in bytes. A smaller image is sent whole.
 const PIECE_BYTES: usize = 4 << 20;
 const KEPT_FOR: Duration = Duration::from_secs(20);
 
@@ -28,13 +28,14 @@ pub struct OutgoingSnapshot {
 #[derive(Clone)]
 struct EncodedImage {
     index: ImageIndex,
-    /// The first entry of the raft log that is not part of it.
+    /// The first entry of the Raft log that is not part of this image.
     next_entry: u64,
     bytes: Bytes,
 }
 
 impl OutgoingSnapshot {
-    /// What an observer at `behind` gets of `image`, or of a recent one, and the first entry that is not part of that.
+    /// Returns the payload for an observer at `behind`, based on `image` or on a recently encoded one, together with
+    /// the first entry that is not part of that image.
     pub async fn offer(
         self: &Arc<Self>,
         env: &Env,
@@ -62,7 +63,7 @@ impl OutgoingSnapshot {
         }
     }
 
-    /// The piece at byte `at` of the image that ends at the offset `end`.
+    /// Returns the chunk at byte `at` of the image that ends at the offset `end`.
     pub fn piece(&self, end: i64, at: u64) -> Result<Bytes, String> {
         self.is_wanted.store(true, Ordering::Relaxed);
         let kept = self.kept.lock().clone().filter(|it| it.index.next_offset == end && at < it.bytes.len() as u64);

@@ -1,8 +1,8 @@
-//! What a node tells of its metadata log with every message, and what follows when two nodes differ.
+//! The provenance of a node's metadata log, which it sends with every message, and what happens when two nodes differ.
 //!
-//! Invariants: nodes of two histories exchange no entries, votes or images, except that a node without a log follows
-//! its history through a recovery. A quorum that works is ended only by one of its own voters that was recovered, or by
-//! a controller that had a log when the quorum was founded without it. Pure.
+//! Invariants: nodes with different histories exchange no entries, votes or images, except that a node without a log
+//! follows its history through a recovery. A working quorum is stopped only by one of its own voters that was
+//! recovered, or by a controller that already had a log when the quorum was bootstrapped without it. Pure.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ pub struct Provenance {
     pub history: Option<History>,
     /// The node has applied entries of its own log; otherwise it has only pulled images.
     pub has_log: bool,
-    /// The node knows that its cluster has been founded, though it may not have any of the log.
+    /// The node knows that its cluster has been bootstrapped, even if it has none of the log.
     pub is_founded: bool,
 }
 
@@ -29,11 +29,12 @@ impl Provenance {
     }
 }
 
-/// This node has met one whose provenance conflicts with its own.
+/// An exchange with a node whose provenance conflicts with this node's.
 pub struct Meeting<'a> {
     pub own: &'a History,
     pub other: &'a Provenance,
-    /// The other node has answered, at an address that this node has for its quorum. A request may come from any copy.
+    /// True if the other node responded at an address that this node has for its quorum. A request, by contrast, may
+    /// come from any copy of a node.
     pub has_responded: bool,
     /// The node ids of the voters; none if this node has not learnt them yet.
     pub voters: BTreeSet<i32>,
@@ -41,17 +42,17 @@ pub struct Meeting<'a> {
     pub has_taken_part: bool,
 }
 
-/// Why a node serves nothing any more.
+/// Why a node must stop serving.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exclusion {
-    /// The other node was recovered: the log of this one ends the history that was given up.
+    /// The other node was recovered, so this node's log belongs to the abandoned history.
     Superseded,
-    /// This node's history was founded while the other voter was away with an older log.
+    /// This node's history was bootstrapped while the other voter, which has an older log, was unavailable.
     FoundedInError,
 }
 
 impl Meeting<'_> {
-    /// Whether this one meeting excludes this node for good.
+    /// Returns the exclusion if this exchange alone excludes this node permanently.
     pub fn exclusion(&self) -> Option<Exclusion> {
         let own = self.own;
         let theirs = self.other.history.as_ref()?;

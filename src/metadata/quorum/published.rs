@@ -1,7 +1,7 @@
 //! The newest image, for all readers on this node, and the newest rounds, for observers.
 //!
-//! Invariants: an image is replaced only by a newer one, be it raft or a pull from another node that made it; the kept
-//! rounds follow each other without a gap and end at the newest image, or there are none.
+//! Invariants: an image is replaced only by a newer one, whether it comes from Raft or from a pull. The retained rounds
+//! are contiguous and end at the newest image, or there are none.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::quorum::figures::QuorumFigures;
 use crate::quorum::types::EncodedRound;
 use ottla_image::{ClusterImage, ImageIndex};
 
-/// Bytes of rounds that are kept; an observer that is further behind gets the whole image.
+/// How many bytes of rounds are retained. An observer that is further behind gets the whole image.
 const KEPT_BYTES: usize = 4 << 20;
 
-/// Bytes of rounds that are handed out at once, but for one that is larger.
+/// How many bytes of rounds are sent in one response, unless a single round is larger.
 const HANDED_OUT_BYTES: usize = 1 << 20;
 
-/// What a round weighs beside its bytes.
+/// The fixed overhead counted for each round, in addition to its bytes.
 const ROUND_WEIGHT: usize = 64;
 
 /// The newest image.
@@ -34,20 +34,20 @@ pub struct Published {
     /// Entries of this node's own log are part of the image.
     has_log: AtomicBool,
     kept: Mutex<RecentRounds>,
-    /// What a restart would have to replay.
+    /// The size of the log that a restart would have to replay.
     pub(super) log_weight: AtomicU64,
-    /// What a restart would have to read besides.
+    /// The size of the snapshot that a restart would also have to read.
     pub(super) snapshot_bytes: AtomicU64,
     pub figures: QuorumFigures,
     /// The parsed topic policies of an image, which the controller and the broker of this node share.
     pub(crate) policies: Arc<PolicyCache>,
 }
 
-/// The newest rounds, each with the index of the image that it made into the next.
+/// The newest rounds, each with the index of the image that it was applied to.
 #[derive(Default)]
 struct RecentRounds {
     rounds: VecDeque<(ImageIndex, EncodedRound)>,
-    /// The index after the last of them.
+    /// The image index after the last round.
     end: ImageIndex,
     bytes: usize,
 }
@@ -73,12 +73,12 @@ impl Published {
         self.image.load_full()
     }
 
-    /// Changes with every newer image; images in between may be skipped.
+    /// Returns a receiver that is notified of every newer image. Intermediate images may be skipped.
     pub fn watch(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.news.subscribe()
     }
 
-    /// True once for each time the log has become heavier than the snapshot, and than `at_least`.
+    /// Returns true once each time the log has grown larger than both the snapshot and `at_least`.
     pub fn snapshot_is_due(&self, at_least: u64) -> bool {
         let limit = self.snapshot_bytes.load(Ordering::Relaxed).max(at_least);
         self.log_weight.load(Ordering::Relaxed) > limit && self.log_weight.swap(0, Ordering::Relaxed) > limit
@@ -105,15 +105,15 @@ impl Published {
         kept.bytes += round.0.len() + ROUND_WEIGHT;
         kept.rounds.push_back((stamp, round));
         kept.end = next;
-        // A round that is larger than all the others together stays for as long as a small one would.
+        // A round that is larger than all the others together is retained as long as a small one would be.
         while kept.rounds.front().is_some_and(|(_, oldest)| kept.bytes - oldest.0.len() - ROUND_WEIGHT > KEPT_BYTES) {
             let Some((_, oldest)) = kept.rounds.pop_front() else { return };
             kept.bytes -= oldest.0.len() + ROUND_WEIGHT;
         }
     }
 
-    /// The kept rounds after `index`, as many as are handed out at once, and whether they reach the newest kept one;
-    /// `None` if that is too long ago.
+    /// Returns the retained rounds after `index`, up to the limit for one response, and whether they include the newest
+    /// one. Returns `None` if `index` is too old.
     pub fn since(&self, index: ImageIndex) -> Option<(Vec<EncodedRound>, bool)> {
         let kept = self.kept.lock();
         let first = kept.rounds.binary_search_by_key(&index.next_offset, |(stamp, _)| stamp.next_offset).ok()?;
@@ -142,7 +142,7 @@ impl Published {
         self.has_log.load(Ordering::Acquire)
     }
 
-    /// Notes that an image which this node's own log has made is published.
+    /// Records that an image produced from this node's own log has been published.
     pub(super) fn note_log(&self) {
         self.has_log.store(true, Ordering::Release);
     }

@@ -1,7 +1,7 @@
-//! Pulls the metadata from a controller: for a broker without a controller, or a controller that is no voter yet.
+//! Pulls the metadata from a controller. Used by broker-only nodes, and by controllers that are not voters yet.
 //!
-//! Invariants: only committed rounds are ever sent, so an image that was pulled stays valid; rounds are replayed only
-//! on the very image they were decided from.
+//! Invariants: only committed rounds are ever sent, so a pulled image stays valid; rounds are replayed only on the
+//! exact image that they were decided from.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -21,12 +21,12 @@ use ottla_image::history::History;
 use ottla_image::{ClusterImage, ImageIndex};
 use ottla_peer::{Address, Peer};
 
-/// How long a controller holds a pull until there is something newer.
+/// How long a controller may hold a pull while it waits for newer metadata.
 const WAIT_MS: u32 = 1000;
 
-/// How long the answer may take beyond that.
+/// How long the response may take beyond `WAIT_MS`.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The time for one piece of a snapshot.
+/// The timeout for one snapshot chunk.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(15);
 
 const MISMATCH: &str = "the response does not match the request";
@@ -40,13 +40,13 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a controller that failed is not preferred, even if others name it as the leader.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
-/// The newest leader that a controller named.
+/// The newest leader that a controller has reported.
 pub type LeaderHint = Arc<Mutex<Option<(BrokerId, Option<Address>)>>>;
 
 /// Pulls from one controller after another.
 pub struct Puller {
     sender: Sender,
-    /// Where controllers listen, by the settings.
+    /// The configured controller addresses.
     seeds: Vec<Address>,
     leader: LeaderHint,
     /// Controllers that are tried in turn.
@@ -60,7 +60,7 @@ impl Puller {
         Puller { sender, seeds, leader, queue: VecDeque::new(), failed: BTreeMap::new() }
     }
 
-    /// Runs while `wanted` says so, and waits while it does not.
+    /// Pulls while `wanted` returns true, and idles while it returns false.
     pub async fn run(mut self, wanted: impl Fn() -> bool) {
         let mut failures = 0;
         loop {
@@ -105,7 +105,7 @@ impl Puller {
         self.queue.pop_front()
     }
 
-    /// Pulls until it fails, and says why, or until it is another controller's turn (`None`).
+    /// Pulls from `peer` until a pull fails, and returns the reason, or until it is another controller's turn (`None`).
     async fn pull_from(&mut self, peer: &Peer, wanted: &impl Fn() -> bool) -> Option<String> {
         let mut knows_pieces = true;
         while wanted() {
@@ -132,12 +132,13 @@ impl Puller {
                     Err(why) => return Some(why),
                 }
             }
-            // A node that does not know the next leader yet may still name this node.
+            // A node that does not know the next leader yet may still report this node as the leader.
             let leader = response.leader.clone().filter(|(id, _)| id.0 != self.sender.me.node);
             if let Err(failure) = self.take(index, response).await {
                 return Some(failure.to_string());
             }
-            // A controller that does not lead may never get anything newer: it may be cut off, removed, or this node.
+            // A controller that is not the leader may never get newer metadata: it may be partitioned, removed, or this
+            // node itself.
             let leads = matches!(&leader, Some((_, Some(address))) if address == peer.address());
             *self.leader.lock() = leader;
             if !leads {
@@ -161,12 +162,12 @@ impl Puller {
         Ok(bytes.into())
     }
 
-    /// Publishes the `response` to a pull of what follows the index `asked`.
+    /// Publishes the `response` to a pull that requested the metadata after the index `asked`.
     async fn take(&self, requested: ImageIndex, response: PullResponse) -> io::Result<()> {
         let published = &self.sender.published;
         let mut image = published.image();
         if image.index != requested {
-            // This node has become a member meanwhile, and Raft was quicker.
+            // This node has become a member in the meantime, and Raft delivered the metadata first.
             return Ok(());
         }
         if !response.voters.is_empty() {

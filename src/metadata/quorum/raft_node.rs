@@ -1,7 +1,7 @@
-//! This node's part in the raft quorum: propose a round, wait for leadership, learn of its end.
+//! This node's Raft instance: proposing rounds, waiting for leadership, and detecting its loss.
 //!
-//! A quorum of one voter is the same code as one of many. Invariants: a proposal whose outcome is not known is
-//! `Unknown`, never a failure; library randomness comes from the seed drawn from `Env` at start.
+//! A quorum of one voter runs the same code as a larger one. Invariants: a proposal whose outcome is not known is
+//! reported as `Unknown`, never as a failure; the library's randomness comes from a seed taken from `Env` at startup.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,13 +41,13 @@ type Library = Raft<QuorumTypes, StateMachine>;
 /// The outcome of a proposal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Proposed {
-    /// It is part of the image; the next record will have the offset `next`.
+    /// The proposal is part of the image. The next record will have the offset `next`.
     Applied { next: i64 },
-    /// It had no effect: the image was not the one it was decided from.
+    /// The proposal had no effect, because the image was not the one it was decided from.
     Stale,
-    /// It was not proposed: this node does not lead.
+    /// Nothing was proposed, because this node is not the leader.
     NotLeader,
-    /// It may take effect later, or never.
+    /// The proposal may take effect later, or never.
     Unknown(String),
 }
 
@@ -62,7 +62,7 @@ pub struct RaftNode {
     pub(super) incoming_snapshot: Arc<IncomingSnapshot>,
     pub(super) outgoing_snapshot: Arc<OutgoingSnapshot>,
     pub(super) observers: Arc<Observers>,
-    /// The leader that others name while this node is no member.
+    /// The leader that other nodes report while this node is not a member.
     pub(super) leader_hint: LeaderHint,
     /// When a leader last sent something.
     pub(super) leader_contact: Arc<Mutex<Instant>>,
@@ -75,7 +75,7 @@ pub struct RaftNode {
     /// Held while the voters change.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
     pub(super) caught_up: Arc<CaughtUpTimes>,
-    /// The listener at which every controller is found.
+    /// The name of the listener on which every controller is reached.
     pub(super) listener: Arc<str>,
 }
 
@@ -96,8 +96,8 @@ impl RaftNode {
         listed && !self.has_lost_leader()
     }
 
-    /// True if no leader has sent anything for long, and this node does not lead. A removed voter learns of its removal
-    /// only in this way: the entry that says so is not sent to it.
+    /// True if no leader has sent anything for a long time and this node is not the leader. This is the only way a
+    /// removed voter learns of its removal, because the entry that removes it is not sent to it.
     pub(super) fn has_lost_leader(&self) -> bool {
         let silence = Duration::from_millis(2 * self.timing.election_ms.1);
         !self.leads() && self.env.now().saturating_duration_since(*self.leader_contact.lock()) > silence
@@ -117,7 +117,8 @@ impl RaftNode {
         self.published.image()
     }
 
-    /// Waits until this node leads and has applied everything that was ever answered; an error is final.
+    /// Waits until this node is the leader and has applied everything that was ever acknowledged. An error is
+    /// permanent.
     pub async fn wait_until_leading(&self) -> Result<(), String> {
         let mut metrics = self.raft.metrics();
         loop {
@@ -130,7 +131,8 @@ impl RaftNode {
                 if self.apply_log().await? {
                     return Ok(());
                 }
-                // It is handing over, or has lost the others. To check whether it leads is an event itself, so pause.
+                // The leader is transferring leadership or has lost contact with the others. The leadership check
+                // itself triggers an event, so pause.
                 self.env.sleep(LEADING_PAUSE).await;
                 continue;
             }
@@ -173,7 +175,7 @@ impl RaftNode {
         self.raft.change_membership(none, false).await.map(drop).map_err(|error| error.to_string())
     }
 
-    /// True if this node is the leader and most voters have answered it lately.
+    /// True if this node is the leader and a majority of voters have responded to it recently.
     pub(super) fn leads(&self) -> bool {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
@@ -189,7 +191,7 @@ impl RaftNode {
     pub async fn wait_until_deposed(&self) {
         let mut metrics = self.raft.metrics();
         while self.leads() {
-            // There is no event when other voters stop answering.
+            // There is no event when other voters stop responding.
             let timeout = Duration::from_millis(self.timing.heartbeat_ms);
             if let Some(Err(_)) = self.env.timeout(timeout, metrics.changed()).await {
                 return;
@@ -229,13 +231,13 @@ impl RaftNode {
     /// Triggers a snapshot once this node's log is large enough, whether or not the node leads.
     pub(super) async fn snapshot_if_due(&self) {
         if self.published.snapshot_is_due(self.snapshot_log_bytes) {
-            // An error here means that raft has ended, which `ended` reports.
+            // An error here means that Raft has stopped, which `ended` reports.
             let _ = self.raft.trigger().snapshot().await;
         }
     }
 
-    /// Waits until this node can no longer take part, and says why: a disk that failed or hangs, an entry that cannot
-    /// be replayed, a lost identity, a shutdown.
+    /// Waits until this node can no longer take part in the quorum, and returns the reason: a failed or hung disk, an
+    /// entry that cannot be replayed, a lost identity, or a shutdown.
     pub async fn ended(&self) -> String {
         let mut stop_reason = self.stop_reason.subscribe();
         tokio::select! {
@@ -258,16 +260,16 @@ impl RaftNode {
         }
     }
 
-    /// Ends this node's part in the quorum because of an error; the process ends, too.
+    /// Stops this node's participation in the quorum because of an error. The process then exits.
     pub(super) fn stop_with_error(&self, reason: String) {
         tracing::error!(reason, "metadata quorum failed, shutting down");
         self.stop_reason.send_replace(Some(reason));
     }
 
-    /// Ends raft in good order.
+    /// Shuts Raft down gracefully.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // It fails only if the core task has panicked, and then it has ended, too.
+            // This fails only if the core task has panicked, in which case it has already stopped.
             let _ = self.raft.shutdown().await;
         })
     }

@@ -22,7 +22,8 @@ pub fn write_only_voter(store: &dyn MetaStore, image: &ClusterImage, voter: (Vot
     if let Some((_, last)) = store.scan(format::ENTRY_KEYS.0, format::ENTRY_KEYS.1)?.last() {
         last_index = Some(format::decode_entry(last)?.log_id);
     }
-    // A release that knows no histories refuses the lost voters by their term, which rises with the controller epoch.
+    // A release without metadata histories rejects the lost voters by their term, so raise the term with the controller
+    // epoch.
     let term = term.map_or(0, |vote| vote.leader_id.term).saturating_add(1);
     let term = term.max(u64::try_from(image.index.controller_epoch).unwrap_or(0));
     let leader_id = LeaderId { term, node_id: voter.0 };
@@ -40,7 +41,7 @@ pub fn write_only_voter(store: &dyn MetaStore, image: &ClusterImage, voter: (Vot
     store.put_many(old.chain(new.map(|(key, value)| (key.to_vec(), Some(value)))).collect(), true)
 }
 
-/// Marks an empty store as that of a node that joins a cluster that exists, and never founds one.
+/// Marks an empty store as belonging to a node that joins an existing cluster and never bootstraps one.
 pub fn write_joining(store: &dyn MetaStore) -> io::Result<()> {
     let row = HistoryRow { is_founded: true, ..HistoryRow::default() };
     store.put_many(vec![(format::HISTORY_KEY.to_vec(), Some(format::encode_history(&row)))], true)

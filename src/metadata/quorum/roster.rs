@@ -1,7 +1,8 @@
-//! The members of the quorum and where they listen: static voters by a setting, dynamic ones by the membership itself.
+//! The members of the quorum and their addresses, which come from the configuration for static voters and from the Raft
+//! membership for dynamic ones.
 //!
-//! The roster also remembers, durably, which voters have ever promised something to this node: voted for it, or
-//! acknowledged an entry. Such a voter that returns with an empty disk has lost its promise, and must not vote.
+//! The roster also durably records which voters have ever made a promise to this node, by voting for it or
+//! acknowledging an entry. If such a voter returns with an empty disk, it has forgotten its promise and must not vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,7 +18,7 @@ use ottla_peer::Address;
 
 /// The members of the quorum as this node knows them.
 pub struct Roster {
-    /// `controller.quorum.voters`; what it names is found there and nowhere else.
+    /// `controller.quorum.voters`. The voters that it lists are contacted only at these addresses.
     fixed: BTreeMap<BrokerId, Address>,
     members: Mutex<BTreeMap<VoterId, Member>>,
     known_voters: Mutex<BTreeSet<VoterId>>,
@@ -67,12 +68,12 @@ impl Roster {
         self.fixed.values().cloned().chain(known.map(|endpoint| endpoint.address.clone())).collect()
     }
 
-    /// True if `voter` has ever promised something to this node.
+    /// True if `voter` has ever voted for this node or acknowledged an entry to it.
     pub fn knows(&self, voter: &VoterId) -> bool {
         self.known_voters.lock().contains(voter)
     }
 
-    /// Remembers that `voter` has promised something; durable when it returns.
+    /// Records that `voter` has voted or acknowledged an entry. The record is durable when this returns.
     pub async fn note_promise(&self, voter: VoterId) -> io::Result<()> {
         if self.knows(&voter) {
             return Ok(());

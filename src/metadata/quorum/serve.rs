@@ -1,7 +1,7 @@
-//! Answers what other nodes request over the private API.
+//! Handles requests from other nodes over the private API.
 //!
-//! Invariants: nodes of another cluster or of another history are refused, and so is what was meant for another member,
-//! which may be this node with an earlier disk.
+//! Invariants: requests from nodes of another cluster or another history are rejected. So are requests addressed to
+//! another member, which may be this node with an earlier disk.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use ottla_peer::Address;
 /// The longest that a pull waits for something newer.
 const PULL_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long a change of the voters may take that another member requests.
+/// The timeout for a voter change that another member requests.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl RaftNode {
-    /// Answers a message of the private API.
+    /// Handles a message of the private API.
     pub fn answer(&self, body: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             let response = match messages::decode_request(&body) {
@@ -56,7 +56,8 @@ impl RaftNode {
         }
         match request {
             PeerRequest::KnowsSender => {
-                // A follower gets no promise of another follower, but it has seen its broker.
+                // A follower gets no vote or acknowledgement from another follower, but it has seen that node's broker
+                // registration.
                 let is_registered = self.image().brokers.by_id(BrokerId(from.node)).is_some();
                 Ok(PeerResponse::KnowsSender(is_registered || self.sender.roster.knows(&from)))
             }
@@ -102,8 +103,8 @@ impl RaftNode {
         PeerResponse::Provenance { provenance: self.sender.guard.provenance(), has_entries: !self.has_empty_log() }
     }
 
-    /// Notes that `from` has promised something: a candidate has voted for itself, a leader has acknowledged what it
-    /// sends.
+    /// Records that `from` has made a promise: a candidate has voted for itself, and a leader has acknowledged the
+    /// entries that it sends.
     async fn note_promise(&self, from: VoterId) -> Result<(), String> {
         self.sender.roster.note_promise(from).await.map_err(|error| error.to_string())
     }
@@ -120,7 +121,8 @@ impl RaftNode {
         Ok(installed.vote)
     }
 
-    /// The metadata after the index of an observer: as soon as there is some, or none when the time is up.
+    /// Returns the metadata after an observer's image index as soon as there is any, or an empty response when the wait
+    /// expires.
     async fn pulled(&self, from: VoterId, pull: PullRequest, takes_pieces: bool) -> PullResponse {
         let published = &self.sender.published;
         let end = self.raft.metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1);
@@ -166,8 +168,8 @@ impl RaftNode {
         }
     }
 
-    /// The newest leader this node knows, and where it listens. A leader without answers of most voters does not name
-    /// itself, so that observers look for another one.
+    /// Returns the newest leader that this node knows, and its address. A leader without responses from a majority of
+    /// voters does not report itself, so that observers look for another one.
     pub fn leader(&self) -> Option<(BrokerId, Option<Address>)> {
         let known = self.raft.metrics().borrow_watched().current_leader;
         let known = known.filter(|leader| *leader != self.sender.me || self.leads());

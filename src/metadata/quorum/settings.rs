@@ -1,4 +1,4 @@
-//! What the settings of a node say about the quorum, and what follows from them and from its directory.
+//! A node's quorum settings, and the initial voters derived from them and from its metadata directory.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -8,7 +8,7 @@ use crate::quorum::types::{Member, MemberEndpoint, VoterId};
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_peer::Address;
 
-/// How fast voters notice that one of them is gone.
+/// The timeouts that determine how quickly voters detect that one of them has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     pub heartbeat_ms: u64,
@@ -25,7 +25,7 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// The timing with which a leader that is gone is noticed within `fetch_timeout_ms`
+    /// Returns the timing with which a failed leader is detected within `fetch_timeout_ms`
     /// (`controller.quorum.fetch.timeout.ms`).
     pub fn noticing_within(fetch_timeout_ms: u64) -> Timing {
         let longest = (fetch_timeout_ms * 4 / 5).max(100);
@@ -69,7 +69,7 @@ impl From<io::Error> for StartError {
 pub enum InitialVoters {
     /// This node only.
     OnlyThisNode,
-    /// `controller.quorum.voters` names several.
+    /// `controller.quorum.voters` lists several voters.
     Static {
         voters: BTreeMap<BrokerId, Address>,
         /// The directory was formatted by hand, by which the operator confirms that this node has not voted yet.
@@ -77,10 +77,11 @@ pub enum InitialVoters {
         /// See [`QuorumSettings::unconfirmed`].
         unconfirmed: Option<KafkaUuid>,
     },
-    /// The voters are in the log. The first ones are these nodes, with the directories that they have then.
+    /// The voters are stored in the log. The initial voters are these nodes, with the directories that they have at
+    /// bootstrap.
     Named { controllers: BTreeMap<BrokerId, Address> },
-    /// The voters are in the log. A node whose directory was formatted with the first ones begins with them; any other
-    /// waits to be added.
+    /// The voters are stored in the log. A node whose directory was formatted with the initial voters starts with them;
+    /// any other node waits to be added.
     Dynamic { first: BTreeMap<VoterId, Member> },
 }
 
@@ -95,7 +96,7 @@ impl InitialVoters {
         }
     }
 
-    /// Addresses that are a setting.
+    /// Returns the statically configured voter addresses.
     pub fn fixed_addresses(&self) -> BTreeMap<BrokerId, Address> {
         match self {
             InitialVoters::Static { voters, .. } => voters.clone(),
@@ -106,10 +107,10 @@ impl InitialVoters {
     }
 }
 
-/// What the settings of a node say about the quorum.
+/// A node's quorum settings.
 #[derive(Clone, Debug)]
 pub struct QuorumSettings {
-    /// `process.roles` names a controller.
+    /// True if `process.roles` includes the controller role.
     pub controller: bool,
     /// `controller.quorum.voters`.
     pub voters: BTreeMap<BrokerId, Address>,
@@ -119,7 +120,8 @@ pub struct QuorumSettings {
     pub endpoints: Vec<MemberEndpoint>,
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
-    /// The directory was formatted by hand, not by this start. One that `storage format` has made says so itself.
+    /// True if the directory was formatted by hand rather than by this startup. A directory created by `storage format`
+    /// records that itself.
     pub formatted: bool,
     /// The id of the directory, if a script has formatted it and the operator has not confirmed it.
     pub unconfirmed: Option<KafkaUuid>,
@@ -146,7 +148,7 @@ impl Default for QuorumSettings {
 }
 
 impl QuorumSettings {
-    /// Addresses at which some controller is found.
+    /// Returns the configured addresses of other controllers.
     pub fn seeds(&self) -> Vec<Address> {
         let mut seeds = self.bootstrap.clone();
         let named = self.voters.values().chain(self.initial_controllers.values());
@@ -160,7 +162,7 @@ impl QuorumSettings {
         Member { endpoints: self.endpoints.clone() }
     }
 
-    /// True if the voters are in the log; false if they are a setting.
+    /// True if the voters are stored in the log; false if they are statically configured.
     pub fn has_dynamic_voters(&self) -> bool {
         self.voters.is_empty()
     }

@@ -1,6 +1,6 @@
-//! Where this node stands in the quorum, for metrics and health. Nothing here changes the quorum.
+//! This node's Raft status in the quorum, for metrics and health checks. Nothing here changes the quorum.
 //!
-//! Positions are those of the raft log, as in DescribeQuorum: an offset counts entries, not metadata records.
+//! Positions refer to the Raft log, as in DescribeQuorum: an offset counts entries, not metadata records.
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
@@ -10,11 +10,11 @@ use crate::quorum::types::VoterId;
 use ottla_base::ids::{BrokerId, Offset};
 use ottla_peer::Address;
 
-/// Where a node stands in the quorum.
+/// A node's Raft status in the quorum.
 pub struct RaftStanding {
     /// Kafka's name: `leader`, `follower`, `candidate` or `observer`.
     pub state: &'static str,
-    /// Whom it voted for, or follows, in its term.
+    /// The node that it voted for, or follows, in its current term.
     pub vote: Option<BrokerId>,
     /// The first entry that it does not have.
     pub log_end: Offset,
@@ -31,7 +31,7 @@ impl RaftNode {
         self.sender.roster.addresses().into_iter()
     }
 
-    /// Where this controller stands.
+    /// Returns this controller's Raft status.
     pub fn standing(&self) -> RaftStanding {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
@@ -41,7 +41,7 @@ impl RaftNode {
             ServerState::Candidate => "candidate",
             ServerState::Learner | ServerState::Shutdown => "observer",
         };
-        // A controller that is no member pulls the metadata, and its own log stays empty.
+        // A controller that is not a member pulls the metadata, and its own log stays empty.
         let log_end = now.last_log_index.map_or(0, |last| last + 1).max(self.published.next_entry());
         let vote = (state != "observer" && now.current_term > 0).then(|| BrokerId(now.vote.leader_id.node_id.node));
         RaftStanding { state, vote, log_end: log_end as Offset }

@@ -1,9 +1,10 @@
-//! Starting a node's Raft: as the only voter, as one of a static list, or as its directory was formatted.
+//! Starts a node's Raft instance: as the only voter, as one of a static list of voters, or with the voters that its
+//! directory was formatted with.
 //!
 //! Invariant: a voter that lost its disk does not vote twice in one term. A dynamic voter with a new directory has a
 //! new voter id. A static voter is identified by its node id alone, so unless its directory was formatted by hand, it
-//! first asks every other voter and starts only if none knows it. A voter with an empty log asks the others before it
-//! bootstraps a quorum (`founding`).
+//! first queries every other voter and starts only if none knows it. A voter with an empty log queries the others
+//! before it bootstraps a quorum (`founding`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -125,7 +126,7 @@ impl RaftNode {
         member: Member,
         seeds: &[Address],
     ) -> Result<(), StartError> {
-        // Raft publishes its voters and its leader before it answers, so the metrics below are current.
+        // Raft publishes its voters and its leader before it responds, so the metrics below are current.
         let is_initialized = self.raft.is_initialized().await.map_err(quorum_error)?;
         if is_initialized {
             self.check_voters(&initial)?;
@@ -226,7 +227,7 @@ impl RaftNode {
         was
     }
 
-    /// Refuses a store whose voters are not those of the settings.
+    /// Rejects a store whose voters differ from the configured ones.
     fn check_voters(&self, initial_voters: &InitialVoters) -> Result<(), StartError> {
         let me = self.sender.me;
         let image = self.image();
@@ -306,7 +307,7 @@ fn config(timing: Timing) -> Result<Config, StartError> {
         heartbeat_interval: timing.heartbeat_ms,
         election_timeout_min,
         election_timeout_max,
-        // For the whole snapshot; each piece has a deadline of its own.
+        // For the whole snapshot; each chunk has its own deadline.
         install_snapshot_timeout: 120_000,
         enable_pre_vote: Some(true),
         // On by default in openraft. A leader sends entries before they are on its own disk, so followers may commit
@@ -319,7 +320,7 @@ fn config(timing: Timing) -> Result<Config, StartError> {
         allow_log_reversion: Some(true),
         // Off by default in the library; without it a leader without quorum can block an election (issue 2080).
         quorum_loss_probe_interval: Some(2 * election_timeout_max),
-        // Snapshots depend on bytes: see `Published::snapshot_is_due`.
+        // Snapshots are triggered by size in bytes: see `Published::snapshot_is_due`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,
         ..Config::default()

@@ -1,9 +1,9 @@
 //! Applies committed entries to the image and publishes it.
 //!
-//! Invariants: an entry has an effect only if its stamp is the image's index, so a round of a stale controller, or of
-//! this node before its restart, changes nothing; an image is published before the proposer is answered; applying reads
-//! no clock, no random number and no setting. A record that does not decode or fit ends raft with a storage error: this
-//! node is no longer like the others.
+//! Invariants: an entry takes effect only if its stamp equals the image's index, so a round from a stale controller, or
+//! from this node before its restart, changes nothing. An image is published before the proposer gets its response.
+//! Applying reads no clock, random number or setting. A record that cannot be decoded or applied stops Raft with a
+//! storage error, because this node has diverged from the others.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,14 +27,15 @@ use ottla_base::meta_store::MetaStore;
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
 
-/// What an entry weighs beside its bytes: replaying many small rounds takes time, too.
+/// The fixed overhead counted for each entry in addition to its bytes, because replaying many small rounds also takes
+/// time.
 const ENTRY_WEIGHT: u64 = 1024;
 
 /// The state machine.
 pub struct StateMachine {
     published: Arc<Published>,
     image: Arc<ClusterImage>,
-    /// Learns of the members and where they listen.
+    /// Is updated with the members and their addresses.
     roster: Arc<Roster>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
@@ -173,7 +174,7 @@ fn members_of(membership: &StoredMembership) -> BTreeMap<VoterId, Member> {
     membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
 }
 
-/// Writes one image down while newer ones are made.
+/// Writes one image to a snapshot while newer images are being produced.
 pub struct Builder {
     image: Arc<ClusterImage>,
     meta: SnapshotMeta,
@@ -200,7 +201,7 @@ async fn store_snapshot(writer: &StoreWriter, meta: &SnapshotMeta, value: Vec<u8
     writer.write_snapshot(index, vec![(format::SNAPSHOT_KEY.to_vec(), Some(value))]).await
 }
 
-/// The snapshot as raft ships it, and as the disk keeps it.
+/// Encodes the snapshot in the form that Raft sends, and in the form that is stored on disk.
 fn encode(image: &ClusterImage, meta: &SnapshotMeta) -> (Bytes, Vec<u8>) {
     let snapshot = image.encode_snapshot();
     let value = format::encode_snapshot(meta, &snapshot);

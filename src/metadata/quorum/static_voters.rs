@@ -1,7 +1,7 @@
-//! What the leader of a static quorum does to bring the voters in the log in line with `controller.quorum.voters`.
+//! The task with which the leader of a static quorum reconciles the voters in the log with `controller.quorum.voters`.
 //!
-//! After `ottla recover` the log names one voter: the others are added as they answer. After `kraft.version` was raised
-//! to 1 the log gets the addresses of the voters, so that nodes can do without the setting.
+//! After `ottla recover`, the log lists a single voter, and the others are added as they respond. After `kraft.version`
+//! is raised to 1, the voters' addresses are written to the log, so that nodes no longer need the setting.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs for ever.
+/// Reconciles the voters with the configured ones. Runs forever.
 pub(super) async fn keep(quorum: RaftNode, voters: BTreeMap<BrokerId, Address>) {
     loop {
         quorum.env.sleep(PAUSE).await;

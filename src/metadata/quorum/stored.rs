@@ -1,4 +1,4 @@
-//! What a metadata store holds: for offline tools, while no quorum runs on it. Pure.
+//! Reads the contents of a metadata store for offline tools, while no quorum runs on it. Pure.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,20 +38,20 @@ pub struct StoredEntry {
 /// A metadata store, read and replayed.
 #[derive(Clone, Default, Debug)]
 pub struct StoredMetadata {
-    /// Term of the vote and the node it went to.
+    /// The term of the vote, and the node that was voted for.
     pub vote: Option<String>,
     pub committed: Option<u64>,
     pub purged: Option<u64>,
     /// Last index of the snapshot.
     pub snapshot: Option<u64>,
-    /// The image of the snapshot: what replay began with.
+    /// The snapshot's image, from which replay started.
     pub snapshot_image: ClusterImage,
     pub entries: Vec<StoredEntry>,
-    /// The image after every entry.
+    /// The image after all entries have been replayed.
     pub image: ClusterImage,
     /// Node and directory of every voter.
     pub voters: Vec<(i32, KafkaUuid)>,
-    /// What does not decode or does not fit.
+    /// Error messages for data that cannot be decoded or applied.
     pub wrong: Vec<String>,
 }
 

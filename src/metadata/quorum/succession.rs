@@ -1,9 +1,11 @@
-//! An election as soon as the leader is known to be gone, instead of after its lease and an election timeout.
+//! Starts an election as soon as the leader is known to have failed, instead of waiting for its lease and an election
+//! timeout.
 //!
-//! A follower that misses a heartbeat asks the leader whether it leads. If nothing listens there, or a process that has
-//! been started since says no, the follower gives up the leader's lease and asks for pre-votes. Silence says nothing.
+//! A follower that misses a heartbeat queries the leader to see whether it still leads. If nothing listens at its
+//! address, or a restarted process responds that it does not, the follower gives up the leader's lease and requests
+//! pre-votes. A missing response is inconclusive.
 //!
-//! Invariant: no term rises before most voters have given up the lease, each for itself.
+//! Invariant: the term does not increase until a majority of voters have each given up the lease on their own.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::VoterId;
 use ottla_image::ImageIndex;
 
-/// Watches the leader for ever.
+/// Monitors the leader forever.
 pub(super) async fn watch(quorum: RaftNode) {
     let env = &quorum.env;
     let heartbeat_ms = quorum.timing.heartbeat_ms;
@@ -24,7 +26,7 @@ pub(super) async fn watch(quorum: RaftNode) {
     let silence = Duration::from_millis(2 * heartbeat_ms);
     loop {
         let contact = *quorum.leader_contact.lock();
-        // Followers that asked for votes at the same moment would stand in each other's way.
+        // Add jitter, because followers that request votes at the same moment would block each other.
         let pause = Duration::from_millis(heartbeat_ms / 4 + env.random_u64() % (heartbeat_ms / 2 + 1));
         env.sleep_until((contact + silence).max(env.now() + pause)).await;
         let vote = quorum.raft.metrics().borrow_watched().vote;
@@ -35,7 +37,7 @@ pub(super) async fn watch(quorum: RaftNode) {
         }
         let is_silent = || *quorum.leader_contact.lock() == contact;
         if is_silent() && quorum.is_gone(leader, silence).await && is_silent() {
-            // A transfer to another node only ends the lease. Errors mean that raft has ended, which `ended` reports.
+            // A transfer to another node only ends the lease. Errors mean that Raft has stopped, which `ended` reports.
             let _ = quorum.raft.handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None)).await;
             let _ = quorum.raft.trigger().elect(true).await;
         }
@@ -48,7 +50,7 @@ impl RaftNode {
         self.raft.voter_ids().any(|voter| voter == self.sender.me)
     }
 
-    /// True if the process that was `leader` has ended, or leads no more.
+    /// True if the process that was `leader` has exited or is no longer the leader.
     async fn is_gone(&self, leader: VoterId, timeout: Duration) -> bool {
         let Some(address) = self.sender.roster.address(&leader) else { return false };
         match self.env.timeout(timeout, self.env.net().connect(&address.host, address.port)).await {
@@ -56,7 +58,7 @@ impl RaftNode {
             Some(Err(failure)) => return failure.kind() == ErrorKind::ConnectionRefused,
             None => return false,
         }
-        // Nothing is newer than this index, so the answer names the leader and no more.
+        // Nothing is newer than this index, so the response reports only the leader.
         let index = ImageIndex { controller_epoch: i32::MAX, next_offset: i64::MAX };
         let pull = PeerRequest::Pull(PullRequest { index, next_entry: self.published.next_entry(), wait_ms: 0 });
         match self.sender.call(&self.sender.peer(address), Some(leader), &pull, timeout).await {

@@ -10,8 +10,8 @@ use openraft_rt_tokio::TokioRuntime;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_peer::Address;
 
-/// A voter: a node *and* its metadata directory. A node that lost its disk comes back as a stranger, so that it cannot
-/// vote again in a term in which it has voted.
+/// A voter's identity: a node *and* its metadata directory. A node that lost its disk comes back as a different voter,
+/// so that it cannot vote twice in one term.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct VoterId {
     pub node: i32,
@@ -38,8 +38,8 @@ impl fmt::Display for VoterId {
     }
 }
 
-/// A member's entry in the membership: where it listens. Static voters have nothing here, because their addresses are
-/// a setting of every node.
+/// A member's entry in the membership, which holds its endpoints. It is empty for static voters, because their
+/// addresses are configured on every node.
 #[derive(Clone, PartialEq, Eq, Default, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Member {
     /// In the order of the member's own `controller.listener.names`: others use the first.
@@ -61,7 +61,7 @@ pub enum VoterChange {
     Add(Member),
     /// The node is no longer a voter.
     Remove,
-    /// The voter listens elsewhere.
+    /// The voter's endpoints have changed.
     Update(Member),
 }
 
@@ -86,7 +86,7 @@ impl fmt::Display for EncodedRound {
 pub enum RoundOutcome {
     /// The round's records are part of the image; the next one will have the offset `next`.
     Applied { next: i64 },
-    /// The round was stamped with another index than the image had: it had no effect.
+    /// The round's stamp differed from the image's index, so it had no effect.
     Stale,
     /// The entry was openraft's own.
     NotARound,

@@ -1,11 +1,11 @@
-//! Keeps this controller's entry among the dynamic voters as its settings say: it updates the addresses, and joins the
-//! voters if `controller.quorum.auto.join.enable` says so.
+//! Keeps this controller's entry among the dynamic voters consistent with its settings: updates its addresses, and
+//! joins the voters if `controller.quorum.auto.join.enable` is set.
 //!
-//! It sends requests to the leader until that is so; the leader decides. A voter that lost its disk returns with
-//! another directory: it has its earlier entry removed first (KIP-1186). A static voter that starts without
+//! It sends requests to the leader, which decides on them, until the entry matches. A voter that lost its disk returns
+//! with another directory, and first has its earlier entry removed (KIP-1186). A static voter that starts without
 //! `controller.quorum.voters` does the same with its entry, which has no directory.
 //!
-//! Invariant: a process that has been a voter does not join again. Its removal was an operator's decision.
+//! Invariant: a process that has been a voter does not join again, because its removal was an operator's decision.
 
 use std::time::Duration;
 
@@ -22,17 +22,18 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) struct VoterUpdater {
     pub quorum: RaftNode,
     pub member: Member,
-    /// This controller is to join the voters, and has not been one since its start.
+    /// True if this controller should join the voters and has not been one since it started.
     pub auto_join: bool,
 }
 
 impl VoterUpdater {
-    /// Runs for ever.
+    /// Runs forever.
     pub(super) async fn run(mut self) {
         let at_start = *self.quorum.leader_contact.lock();
         loop {
             self.quorum.env.sleep(PAUSE).await;
-            // The log alone proves nothing: that of a voter which was removed before this start still lists it.
+            // The log alone proves nothing: a voter that was removed before this startup is still listed in its own
+            // log.
             let is_in_quorum = self.quorum.leads() || *self.quorum.leader_contact.lock() != at_start;
             if is_in_quorum && self.quorum.is_voter() {
                 self.auto_join = false;

@@ -1,9 +1,9 @@
-//! Changes of the voters while the quorum works (KIP-853): one is added, removed, or listens elsewhere.
+//! Online voter changes (KIP-853): adding a voter, removing one, or updating its endpoints.
 //!
-//! Kafka's order of checks: this node leads and its leadership is committed; voters are in the log (`kraft.version` 1);
-//! no other change is under way; then whatever the change itself demands. Invariants: one change at a time; a voter is
-//! added only once it has everything; a change that was begun goes on even if its request has timed out, and a new
-//! leader completes it.
+//! The checks run in Kafka's order: this node is the leader and its leadership is committed; the voters are in the log
+//! (`kraft.version` 1); no other change is in progress; then the requirements of the change itself. Invariants: only
+//! one change runs at a time; a voter is added only once it has caught up; a started change continues even if its
+//! request has timed out, and a new leader completes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::KafkaUuid;
 use ottla_image::features::KRAFT_VERSION;
 
-/// The longest that a new voter may take to have everything.
+/// The maximum time that a new voter may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 
-/// What a change is decided from.
+/// The quorum state against which a voter change is validated.
 #[derive(Clone, Debug)]
 pub struct VoterStatus {
     /// The finalized level of `kraft.version`.
@@ -39,7 +39,7 @@ fn timed_out(why: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::RequestTimedOut, why)
 }
 
-/// Refuses a change that must not be; pure.
+/// Rejects an invalid voter change; pure.
 pub fn check_change(facts: &VoterStatus, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
     if facts.kraft_version < 1 {
         let what = match change {
@@ -82,7 +82,7 @@ pub fn check_change(facts: &VoterStatus, id: VoterId, change: &VoterChange) -> R
     }
 }
 
-/// A voter in the words of Kafka's tools (`ReplicaKey`).
+/// Formats a voter as Kafka's tools do (`ReplicaKey`).
 fn replica_key(id: &VoterId) -> String {
     format!("ReplicaKey(id={}, directoryId={})", id.node, KafkaUuid(id.directory))
 }
@@ -93,7 +93,8 @@ impl RaftNode {
         voters_of(&self.raft.metrics().borrow_watched())
     }
 
-    /// The voters by the membership or, while this node is no member, as another controller named them.
+    /// Returns the voters in the membership or, while this node is not a member, those that another controller
+    /// reported.
     pub fn known_voters(&self) -> BTreeMap<VoterId, Member> {
         if self.is_member() { self.voters() } else { self.sender.roster.members() }
     }
@@ -109,7 +110,8 @@ impl RaftNode {
         }
     }
 
-    /// Refuses a change that would be refused now: what a new voter supports is checked in between.
+    /// Validates a change in advance, without making it. The features that a new voter supports are checked between
+    /// this call and the change.
     pub fn check_voter_change(&self, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
         if self.changing.try_lock().is_err() {
             return Err(timed_out("Another voter change is in progress."));
@@ -117,8 +119,8 @@ impl RaftNode {
         check_change(&self.facts(), id, change)
     }
 
-    /// Changes a voter. Returns once the change is committed or, without `until_committed`, once nothing stands in its
-    /// way any more. `REQUEST_TIMED_OUT`: try again.
+    /// Changes a voter. Returns once the change is committed or, if `until_committed` is false, once it can no longer
+    /// be rejected. On `REQUEST_TIMED_OUT`, the caller should retry.
     pub async fn change_voter(
         &self,
         id: VoterId,
@@ -192,8 +194,7 @@ impl RaftNode {
         changed.map(drop).map_err(|error| refusal(&error))
     }
 
-    /// Replicates the log to a node without a vote until it has everything. If that takes too long, the node is
-    /// removed.
+    /// Replicates the log to a non-voting node until it has caught up. If that takes too long, the node is removed.
     async fn add_learner(&self, id: VoterId, member: Member, timeout: Duration) -> Result<(), ApiError> {
         let known = self.raft.metrics().borrow_watched().membership_config.get_node(&id).cloned();
         let begun = match known {

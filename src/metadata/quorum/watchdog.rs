@@ -1,8 +1,8 @@
-//! Watches the disk and the log of the metadata.
+//! Monitors the metadata disk and the size of the metadata log.
 //!
-//! A leader with a hanging disk keeps the leadership, because others can commit without it; the watchdog hands it over.
-//! It also has followers take snapshots, or their logs would grow for ever. Invariant: the only voter of a quorum keeps
-//! its leadership, because no other could take over.
+//! A leader with a hung disk would keep its leadership, because the others can commit without it, so the watchdog
+//! transfers the leadership. It also makes followers take snapshots, or their logs would grow forever. Invariant: the
+//! only voter of a quorum keeps its leadership, because no other could take over.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::VoterId;
 use ottla_base::env::BoxFuture;
 
-/// A leader whose write takes this long hands over.
+/// A leader whose write takes this long transfers its leadership.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a leader that stops waits until another one leads.
+/// How long a leader that is shutting down waits for another one to take over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Watches for ever.
+/// Runs the watchdog forever.
 pub(super) async fn watch(quorum: RaftNode) {
     let mut has_warned = false;
     loop {
         quorum.env.sleep(PAUSE).await;
-        // This notes when the others last had everything, for later descriptions.
+        // As a side effect, this records when the others were last caught up, for later calls.
         let _ = quorum.describe();
         // A leader checks this with each proposal, a follower only here.
         quorum.snapshot_if_due().await;
@@ -38,19 +38,19 @@ pub(super) async fn watch(quorum: RaftNode) {
             if !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(?stalled, %successor, "metadata disk is stalled, transferring quorum leadership");
             }
-            // An error here means that raft has ended, which `ended` reports.
+            // An error here means that Raft has stopped, which `ended` reports.
             let _ = quorum.raft.trigger().transfer_leader(successor).await;
         }
     }
 }
 
 impl RaftNode {
-    /// How long the write that is under way has taken; zero if there is none.
+    /// How long the write in progress has taken; zero if there is none.
     pub(crate) fn write_age(&self) -> Duration {
         self.writer.busy_since().map_or(Duration::ZERO, |since| self.env.now().saturating_duration_since(since))
     }
 
-    /// The other voter that has most of the log, if this node leads.
+    /// Returns the other voter with the longest replicated log, if this node is the leader.
     fn successor(&self) -> Option<VoterId> {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
@@ -64,7 +64,7 @@ impl RaftNode {
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let Some(successor) = self.successor() else { return };
-            // An error here means that raft has ended.
+            // An error here means that Raft has stopped.
             let _ = self.raft.trigger().transfer_leader(successor).await;
             self.env.timeout(HAND_OVER_TIMEOUT, self.wait_until_deposed()).await;
         })

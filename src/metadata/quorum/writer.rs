@@ -1,8 +1,9 @@
-//! The one writer of the quorum's store: jobs are written in the order they were handed in, as many at once as wait.
+//! The single writer of the quorum's store. Jobs are written in submission order, and all waiting jobs are batched into
+//! one write.
 //!
-//! Invariants: one write is under way at a time, so flushes are reported in order (openraft issue 1960); after the
-//! first failure nothing is written any more and every job fails, because a failed sync is final; a snapshot is never
-//! replaced by an older one.
+//! Invariants: only one write is in progress at a time, so flushes are reported in order (openraft issue 1960). After
+//! the first failure, nothing more is written and every job fails, because a failed sync is unrecoverable. A snapshot
+//! is never replaced by an older one.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use ottla_base::env::{Env, spawn_vital};
 use ottla_base::meta_store::{MetaStore, StoreWrite};
 use ottla_base::sabotage;
 
-/// Jobs that may wait; a further one waits for a place.
+/// The capacity of the queue. Further jobs wait for a free slot.
 const JOBS_MAX: usize = 1024;
 
 /// Called with the outcome of a job.
@@ -25,16 +26,16 @@ pub type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 struct WriteJob {
     writes: Vec<StoreWrite>,
     sync: bool,
-    /// It writes the snapshot that ends with this entry.
+    /// If the job writes a snapshot, the index of the snapshot's last entry.
     snapshot: Option<u64>,
     done: Option<WriteCallback>,
 }
 
-/// Hands jobs to the writer. Cheap to clone; the writer ends with its last handle.
+/// Submits jobs to the writer. Cheap to clone; the writer stops when its last handle is dropped.
 #[derive(Clone)]
 pub struct StoreWriter {
     jobs: mpsc::Sender<WriteJob>,
-    /// When the write that is under way began.
+    /// When the write in progress started.
     busy_since: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -46,7 +47,7 @@ impl StoreWriter {
         StoreWriter { jobs, busy_since }
     }
 
-    /// When the write that is under way began; `None` if the disk has nothing to do.
+    /// When the write in progress started; `None` if the writer is idle.
     pub fn busy_since(&self) -> Option<Instant> {
         *self.busy_since.lock()
     }
@@ -66,8 +67,8 @@ impl StoreWriter {
         self.write_and_wait(writes, None).await
     }
 
-    /// As [`StoreWriter::write_synced`] for the snapshot that ends with entry `index`. Nothing is written if a newer
-    /// one was handed in before: one is built here while another node's is installed.
+    /// Like [`StoreWriter::write_synced`], for the snapshot that ends with entry `index`. Nothing is written if a newer
+    /// snapshot was already submitted, which can happen when one is built locally while another node's is installed.
     pub async fn write_snapshot(&self, index: u64, writes: Vec<StoreWrite>) -> io::Result<()> {
         self.write_and_wait(writes, Some(index)).await
     }

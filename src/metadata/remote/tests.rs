@@ -1,4 +1,4 @@
-//! Requests to a controller on another node, and how its answers are read.
+//! Tests requests to a controller on another node, and the parsing of its responses.
 
 use super::*;
 

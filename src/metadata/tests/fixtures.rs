@@ -1,4 +1,4 @@
-//! What the tests of metadata share: an environment without sockets, and files beside the tests.
+//! Shared fixtures for the metadata tests: an environment without sockets, and access to the files next to the tests.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,7 +1,8 @@
-//! Runs `scripts/*.txt`: requests as text, and below each what was answered (`=`) and recorded (`+`).
+//! Runs `scripts/*.txt`, which contain requests as text, each followed by its response (`=`) and the records it
+//! produced (`+`).
 //!
-//! `UPDATE=1` rewrites the files from what happened. After every script the image is rebuilt from the records, from
-//! their bytes and from a snapshot, and must be the same: replay ≡ live.
+//! `UPDATE=1` rewrites the files with the actual results. After every script, the image is rebuilt from the records,
+//! from their bytes and from a snapshot, and must be the same: replay ≡ live.
 
 use std::fmt::{Debug, Write};
 use std::time::Duration;

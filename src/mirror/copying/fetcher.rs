@@ -1,8 +1,9 @@
-//! Fetches from one broker of the source, as a consumer that also gets markers, aborted records and empty batches.
+//! Fetches from one source broker, as a consumer that also receives transaction markers, aborted records and empty
+//! batches.
 //!
-//! Invariants: the next fetch runs while the last is written, but a partition is never more than two fetches ahead of
-//! its in-sync replicas. Every fetch names the source's leader epoch and the last epoch of the log, so a former leader
-//! refuses it, and a log that has parted from the source's is found out.
+//! Invariants: the next fetch runs while the previous one is being written, but a partition is never more than two
+//! fetches ahead of its in-sync replicas. Every fetch includes the source's leader epoch and the last epoch of the
+//! local log, so a former leader rejects it, and divergence from the source's log is detected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +24,9 @@ use ottla_base::sabotage;
 use ottla_client::{BrokerAddress, Destination, KafkaClient, Refusal, text};
 use ottla_records::gaps::STORED_BATCHES;
 
-/// The oldest version of Fetch that is used, which Azure Event Hubs serves.
+/// The oldest Fetch version used. Azure Event Hubs supports it.
 const OLDEST: i16 = 4;
-/// The first versions of Fetch with the leader's epoch, with the last fetched epoch, and with topic ids.
+/// The first Fetch versions that support the current leader epoch, the last fetched epoch, and topic ids, respectively.
 const WITH_LEADER_EPOCH: i16 = 9;
 const WITH_LAST_EPOCH: i16 = 12;
 const WITH_TOPIC_IDS: i16 = 13;
@@ -34,19 +35,19 @@ const WITH_TOPIC_IDS: i16 = 13;
 /// clusters CPU time. Its maximum is below `progress::SILENCE`, after which their lag is reported as unknown.
 const IDLE_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(30);
 const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(3);
-/// The shortest such interval while other partitions are behind.
+/// The minimum interval between fetches of idle partitions while other partitions are behind.
 const IDLE_INTERVAL_MIN: Duration = Duration::from_millis(200);
-/// The fetches in between name at most this many partitions. The source limits the bytes and the disk time of a
-/// response, so naming all that are behind would cost time in proportion to the square of their number.
+/// A fetch of only the lagging partitions includes at most this many. The source limits the size and disk time of a
+/// response, so including all of them would take time quadratic in their number.
 const BEHIND_PARTITIONS_MAX: usize = 1024;
 /// The longest wait for followers, and the pause when nothing can be fetched.
 const PAUSE: Duration = Duration::from_millis(200);
-/// After a longer break, a topic that is fetched by its name may be another one.
+/// After a longer gap between fetches, a topic that is fetched by name may have been replaced by another topic.
 const NAME_LIFETIME: Duration = Duration::from_secs(1);
-/// The longest that the source can make the mirror wait.
+/// The maximum throttle time that the source can impose on the mirror.
 const THROTTLE_MS_MAX: i32 = 60_000;
 
-/// Runs for ever.
+/// Runs the fetcher. Never returns.
 pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: watch::Receiver<Arc<Vec<CopyItem>>>) {
     let env = shared.link.env().clone();
     let client = shared.link.settings.client_of(leader);
@@ -63,7 +64,7 @@ pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: w
     }
 }
 
-/// Which partitions a fetch names, of those that can be fetched.
+/// Which of the fetchable partitions a fetch includes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FetchChoice {
     All,
@@ -73,9 +74,9 @@ enum FetchChoice {
 struct SourceFetcher<'a> {
     shared: &'a CopyShared,
     client: KafkaClient,
-    /// The source fills its response in order, so the place of the first partition moves on.
+    /// The index of the first partition in the next fetch. It rotates because the source fills its response in order.
     turn: usize,
-    /// Until then, only partitions that are behind are fetched, if there are any.
+    /// When all partitions are next fetched. Until then, only lagging partitions are fetched, if there are any.
     all_due: Option<Instant>,
     answered: Option<Instant>,
 }
@@ -150,7 +151,7 @@ impl SourceFetcher<'_> {
         let mut next_at = link.env().now() + throttled;
         let is_sound = response.responses.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0);
         let bytes = self.apply(&requested, response, version).await;
-        // After a break, the names of the topics that this fetch left out have yet to be checked.
+        // After a gap, the names of the topics that this fetch left out still have to be checked.
         self.answered = (is_sound && (choice == FetchChoice::All || !follows_break)).then(|| link.env().now());
         self.shared.pay(bytes, began).await;
         if bytes == 0 {
@@ -182,7 +183,7 @@ impl SourceFetcher<'_> {
             };
             topic.with_partitions(of_topic.iter().map(partition).collect())
         });
-        // Under a throttle, ten small responses a second disturb less than a large one.
+        // When throttled, ten small responses per second are less disruptive than one large response.
         let tenth = self.shared.rate().map_or(i32::MAX, |rate| i32::try_from(rate / 10).unwrap_or(i32::MAX));
         FetchRequest::default()
             .with_max_wait_ms(settings.wait_ms)
@@ -192,7 +193,7 @@ impl SourceFetcher<'_> {
             .with_topics(topics.collect())
     }
 
-    /// Fails if this is another cluster, or a topic was deleted and created again.
+    /// Fails if the source is now a different cluster, or a topic was deleted and recreated.
     async fn check_names(&self, requested: &[RequestedPartition<'_>]) -> Result<(), String> {
         let notes: BTreeMap<&str, _> =
             requested.iter().map(|requested| (&**requested.item.topic(), &requested.item.note)).collect();
@@ -205,7 +206,7 @@ impl SourceFetcher<'_> {
             .map_or(Ok(()), |name| Err(format!("the topic ID of {name} has changed at the source")))
     }
 
-    /// Returns the bytes of records in the response.
+    /// Applies a fetch response. Returns the size of its records in bytes.
     async fn apply(&mut self, requested: &[RequestedPartition<'_>], response: FetchResponse, version: i16) -> usize {
         let by_id = version >= WITH_TOPIC_IDS;
         let key =

@@ -1,4 +1,4 @@
-//! A partition as a fetcher gets it, and what the fetchers of one mirror share.
+//! A partition assigned to a fetcher, and the state shared by all fetchers of one mirror.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,30 +15,31 @@ use ottla_client::{KafkaClient, PartitionName};
 use ottla_metadata::{ClusterImage, MirroredTopic};
 use ottla_partitions::Partition;
 
-/// How soon a fetcher that waits for the throttle notices another rate.
+/// How often a throttled fetcher checks whether the rate has changed.
 const RATE_LOOK: Duration = Duration::from_millis(500);
 
 /// One partition to copy.
 #[derive(Clone)]
 pub struct CopyItem {
     pub partition: Arc<Partition>,
-    /// In which this broker leads it, and in which the source's broker does.
+    /// The leader epoch on this broker. `source_epoch` is the leader epoch at the source.
     pub epoch: LeaderEpoch,
     pub source_epoch: LeaderEpoch,
     pub note: Arc<MirroredTopic>,
-    /// The end of the metadata log in the image that the note is from.
+    /// The metadata log end offset of the image from which `note` was read.
     pub noted_at: Offset,
     pub is_compacted: bool,
     pub progress: Arc<Mutex<PartitionCopy>>,
 }
 
-/// The same for all fetchers.
+/// The state shared by all fetchers of a mirror.
 pub struct CopyShared {
     pub link: Arc<MirrorLink>,
     pub local: KafkaClient,
-    /// The source may have other leaders, or other topics.
+    /// Notified when the source's leaders or topics may have changed.
     pub is_stale: Notify,
-    /// When what was fetched is paid for, and at which `mirror.replication.throttled.rate`.
+    /// The throttle state: when the fetched bytes are paid off, and the `mirror.replication.throttled.rate` that
+    /// applies.
     debt: Mutex<Option<(Pacer, u64)>>,
 }
 
@@ -51,7 +52,7 @@ impl CopyItem {
         PartitionName::new(self.topic(), self.partition.index())
     }
 
-    /// True if an order since then has ended the fetching.
+    /// True if a command has halted fetching since `note` was read.
     pub fn is_halted(&self, image: &ClusterImage) -> bool {
         image.index.next_offset != self.noted_at
             && MirroredTopic::named(image, self.topic()).is_none_or(|note| note.is_halted())
@@ -63,13 +64,14 @@ impl CopyShared {
         Arc::new(CopyShared { link, local, is_stale: Notify::new(), debt: Mutex::default() })
     }
 
-    /// Bytes per second; `None` without a limit.
+    /// The throttle rate in bytes per second; `None` if unlimited.
     pub fn rate(&self) -> Option<u64> {
         let rate = self.link.parts.config.load().broker().mirror_replication_throttled_rate;
         (rate < i64::MAX).then(|| rate.unsigned_abs().max(1))
     }
 
-    /// Counts the bytes of a fetch that began at `began`, and waits until the next may begin, or the rate is changed.
+    /// Charges the bytes of a fetch that started at `began` to the throttle, and waits until the next fetch may start
+    /// or the rate changes.
     pub async fn pay(&self, bytes: usize, began: Instant) {
         let (Some(rate), env) = (self.rate(), self.link.env()) else { return };
         let until = {
@@ -83,7 +85,7 @@ impl CopyShared {
         }
     }
 
-    /// Notes why a partition was not fetched. It is tried again after a pause, and with fresh metadata.
+    /// Records why a partition was not fetched. It is retried after a backoff, with fresh metadata.
     pub fn retry(&self, item: &CopyItem, why: String) {
         let mut progress = item.progress.lock();
         progress.error = Some(why);

@@ -1,7 +1,7 @@
-//! Copies the partitions of one mirror that this broker leads: it finds their leaders at the source, keeps its own
-//! leader epochs above theirs, and has a fetcher for each.
+//! Copies the partitions of one mirror that this broker leads. It finds their leaders at the source, keeps the local
+//! leader epochs above those of the source, and runs a fetcher for each source leader.
 //!
-//! Invariant: a partition is given to a fetcher only while the source has the same cluster id and topic id.
+//! Invariant: a partition is assigned to a fetcher only while the source's cluster id and topic id are unchanged.
 
 mod fetcher;
 mod item;
@@ -26,9 +26,9 @@ use ottla_base::sabotage;
 use ottla_client::BrokerAddress;
 use ottla_metadata::{ClusterImage, Failback, MIRROR_EPOCH_LEAD, MirrorChange, MirroredTopic, ResourceKind};
 
-/// The least time between two looks, each of which walks all partitions of the mirror.
+/// The minimum time between two iterations of the main loop, each of which visits all partitions of the mirror.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
-/// A leader epoch is raised when that of the source has come so near.
+/// A leader epoch is raised when it is ahead of the source's epoch by less than this.
 const EPOCH_DISTANCE_MIN: LeaderEpoch = 3;
 
 /// A broker of the source, and the number of one of its fetchers.
@@ -37,7 +37,7 @@ type SourceFetcherId = (BrokerAddress, u64);
 /// The partitions of a fetcher, and its task.
 type SourceFetcherHandle = (watch::Sender<Arc<Vec<CopyItem>>>, OwnedTask);
 
-/// Runs for ever.
+/// Runs the copy loop indefinitely.
 pub async fn run(link: Arc<MirrorLink>) {
     let env = link.env().clone();
     let mut images = link.parts.metadata.watch();
@@ -55,7 +55,7 @@ pub async fn run(link: Arc<MirrorLink>) {
         let is_unknown =
             |item: &CopyItem| copier.view.as_ref().is_ok_and(|it| !it.topics.contains_key(&**item.topic()));
         if !items.is_empty() && (env.now() >= send_at || items.iter().any(is_unknown)) {
-            // What is paused must not be fetched on while the source is slow.
+            // Assign first, so that paused partitions are not fetched while a slow source is being queried.
             copier.assign(items.clone());
             let mut names: Vec<&str> = items.iter().map(|item| &**item.topic()).collect();
             names.dedup();
@@ -93,13 +93,13 @@ pub async fn run(link: Arc<MirrorLink>) {
 
 struct MirrorCopier {
     shared: Arc<CopyShared>,
-    /// The last answer of the source.
+    /// The latest Metadata response from the source.
     view: Result<SourceView, String>,
     fetchers: BTreeMap<SourceFetcherId, SourceFetcherHandle>,
 }
 
 impl MirrorCopier {
-    /// The partitions to copy, those of a topic together. Those that are paused or have failed keep their progress.
+    /// The partitions to copy, grouped by topic. Paused and failed partitions keep their progress.
     fn items(&self, image: &ClusterImage) -> Vec<CopyItem> {
         let link = &self.shared.link;
         let mut items = Vec::new();
@@ -140,7 +140,8 @@ impl MirrorCopier {
         items
     }
 
-    /// Gives the partitions to fetchers. Returns the epochs to ask for, and whether all have a leader at the source.
+    /// Assigns the partitions to fetchers. Returns the leader epochs to request, and whether all partitions have a
+    /// leader at the source.
     fn assign(&mut self, items: Vec<CopyItem>) -> (Vec<(String, i32, LeaderEpoch)>, bool) {
         let count = self.shared.link.parts.config.load().broker().mirror_num_replica_fetchers.unsigned_abs().max(1);
         let mut wanted = BTreeMap::<SourceFetcherId, Vec<CopyItem>>::new();

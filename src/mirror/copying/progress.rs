@@ -1,5 +1,5 @@
-//! What the leader of one partition knows of its copying, and whether a compacted source may have hidden something from
-//! it. None of it is stored. Pure: time is an argument.
+//! The copy progress of one partition, as tracked by its leader, and the detection of records that compaction at the
+//! source may have removed before they were copied. None of it is persisted. Pure: time is an argument.
 
 use std::time::Duration;
 
@@ -9,48 +9,52 @@ use tokio::time::Instant;
 use ottla_admin::mirrors::MirrorProgress;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
-/// The lag counts as unknown when the source has not answered for so long.
+/// The lag is reported as unknown when the source has not responded for this long.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// The least that counts as a break in the copying, and the least that an unbroken copy may take. With a shorter
-/// `delete.retention.ms`, no reader could ever be sure.
+/// The shortest gap that counts as an interruption of copying, and the minimum time allowed for an uninterrupted copy.
+/// These are lower bounds because no reader could be sure to keep up with a shorter `delete.retention.ms`.
 const BREAK_MS_MIN: i64 = 1000;
 const COPY_MS_MIN: i64 = 3_600_000;
 
-/// One partition.
+/// The copy progress of one partition.
 #[derive(Debug)]
 pub struct PartitionCopy {
-    /// The source's high watermark, and when it told it.
+    /// The source's high watermark, and when the source reported it.
     source_end: Option<(Offset, Instant)>,
-    /// When the copy was last at the source's end, or else when this began.
+    /// When the copy was last caught up with the source or, if it never was, when tracking began.
     level: Instant,
-    /// When the source last answered, and when the copy was last at its end; by the clock that the metadata uses.
+    /// When the source last responded, and when the copy was last caught up. Both use the wall clock, as the metadata
+    /// does.
     heard_ms: WallMillis,
     caught_up_ms: WallMillis,
-    /// Below this, compaction may have removed tombstones or markers that the copy needs.
+    /// Below this offset, compaction may have removed tombstones or transaction markers that the copy needs.
     suspect_below: Offset,
     pub error: Option<String>,
     pub not_before: Option<Instant>,
-    /// The log ends after the last two appends, the older first. Followers must have that before the next fetch.
+    /// The log end offsets after the last two appends, oldest first. Followers must reach the older one before the next
+    /// fetch.
     pub appended: [Offset; 2],
-    /// In this epoch the source's leader cannot tell where epochs end, as in a log of an old format.
+    /// The source epoch in which the source's leader cannot report epoch end offsets, for example for a log in an old
+    /// message format.
     pub is_without_epochs: Option<LeaderEpoch>,
-    /// Answers in a row that began with a damaged batch.
+    /// The number of consecutive responses that started with a corrupt batch.
     pub damaged: u32,
-    /// In which epoch of the source it was found to have the copied log; `None` after an interruption.
+    /// The source epoch in which the source was verified to still have the copied log; `None` after an interruption.
     pub verified_in: Option<LeaderEpoch>,
     /// This leader began with an empty log, and has not reached the source's end yet.
     pub is_first_copy: bool,
-    /// The offsets that the source deleted meanwhile, before they were fetched.
+    /// The number of offsets that the source deleted during the initial copy, before they were fetched.
     pub skipped: i64,
     /// See `MirrorProgress::diverged`.
     pub diverged: Option<std::ops::Range<Offset>>,
-    /// See `MirrorProgress::aborted_from`. It is where the logs part if there is no such transaction.
+    /// See `MirrorProgress::aborted_from`. If there is no such transaction, this is the offset at which the logs
+    /// diverge.
     pub aborted_from: Option<Offset>,
 }
 
 impl PartitionCopy {
-    /// `caught_up_ms` is what the metadata says of the topic.
+    /// `caught_up_ms` is the value recorded for the topic in the metadata.
     pub fn new(now: Instant, caught_up_ms: WallMillis) -> PartitionCopy {
         PartitionCopy {
             source_end: None,
@@ -71,12 +75,12 @@ impl PartitionCopy {
         }
     }
 
-    /// True if the source had more when it last answered.
+    /// True if the source had records beyond `log_end` when it last responded.
     pub fn is_behind(&self, log_end: Offset) -> bool {
         self.source_end.is_some_and(|(end, _)| end > log_end)
     }
 
-    /// True if the copying has gone on without a break since the source was found to have the copied log.
+    /// True if copying has not been interrupted since the source was verified to have the copied log.
     pub fn is_verified(&self, source_epoch: LeaderEpoch, now: Instant) -> bool {
         self.verified_in == Some(source_epoch) && self.source_end.is_some_and(|(_, at)| now - at < SILENCE)
     }
@@ -86,15 +90,16 @@ impl PartitionCopy {
         self.source_end.is_some()
     }
 
-    /// Notes that nothing is copied yet, so that nothing can be out of date.
+    /// Records that nothing has been copied yet, so nothing can be out of date.
     pub fn note_empty(&mut self, now_ms: WallMillis) {
         self.heard_ms = now_ms;
         self.caught_up_ms = now_ms;
         self.suspect_below = 0;
     }
 
-    /// The first offset of `batches`, which follow `from`, that a compacted source has removed while the copy was away
-    /// for longer than `retention_ms`, its `delete.retention.ms`. It may have been a tombstone or a marker.
+    /// Returns the first offset, in the `batches` fetched from `from`, that compaction at the source removed while
+    /// copying was interrupted for longer than `retention_ms` (its `delete.retention.ms`). The removed record may have
+    /// been a tombstone or a transaction marker.
     pub fn hidden(
         &mut self,
         (from, batches, source_end): (Offset, &Bytes, Offset),
@@ -118,7 +123,7 @@ impl PartitionCopy {
         None
     }
 
-    /// Notes an answer of the source, after which the log ends at `log_end`.
+    /// Records a response from the source, after which the local log ends at `log_end`.
     pub fn note_response(&mut self, source_end: Offset, log_end: Offset, (now, now_ms): (Instant, WallMillis)) {
         self.source_end = Some((source_end, now));
         self.heard_ms = now_ms;
@@ -133,7 +138,7 @@ impl PartitionCopy {
         }
     }
 
-    /// What users are told of a copy whose high watermark is this.
+    /// The progress reported to users, given the high watermark of the copy.
     pub fn told(&self, high_watermark: Offset, now: Instant) -> MirrorProgress {
         let fresh = self.source_end.filter(|(_, at)| self.error.is_none() && now - *at < SILENCE);
         MirrorProgress {

@@ -1,7 +1,9 @@
-//! What the source's answer for a partition leads to: an append, a new start, a truncation, or a failure.
+//! Handles the source's fetch response for a partition. The result is an append, a restart of the log at a later
+//! offset, a truncation, or a failure.
 //!
-//! Invariant: a copy never skips or drops a record in silence. Where the source no longer has what it needs, or has
-//! lost what it gave, the partition fails and names the offsets. It goes on only when the operator has accepted that.
+//! Invariant: mirroring never silently skips or drops a record. If the source no longer has records that the copy
+//! needs, or has lost records that it served, the partition fails with an error that names the offsets. It resumes only
+//! once the operator has accepted the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -25,9 +27,10 @@ use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, 
 use ottla_partitions::{Divergence, FetchPosition, FollowerError, missing_offsets};
 use ottla_records::old_formats;
 
-/// A batch counts as damaged at the source when so many answers in a row have begun with it.
+/// A batch is considered corrupt at the source once this many consecutive responses have started with it.
 const DAMAGED_RESPONSES: u32 = 3;
-/// A leader epoch does not follow a batch that is further ahead: no checksum covers that field, and epochs never fall.
+/// The leader epoch is not raised to follow a batch whose epoch is further ahead than this, because no checksum covers
+/// that field and epochs never decrease.
 const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
 /// How long a partition waits for its last batch to be committed, so that it can be compared.
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
@@ -39,12 +42,13 @@ const SURVEY_PAUSE: Duration = Duration::from_secs(5);
 pub struct RequestedPartition<'a> {
     pub item: &'a CopyItem,
     pub at: FetchPosition,
-    /// Among the partitions of its fetcher.
+    /// The partition's index among the partitions of its fetcher.
     pub place: usize,
     pub names_last_epoch: bool,
 }
 
-/// Takes the answers of one response. What waits for the disk or for another request is done for all at the end.
+/// Processes the partitions of one fetch response. Work that waits for the disk or for another request is batched at
+/// the end.
 pub struct ResponseRound<'a> {
     shared: &'a CopyShared,
     client: &'a KafkaClient,
@@ -52,7 +56,8 @@ pub struct ResponseRound<'a> {
     later_starts: Vec<(&'a CopyItem, Offset)>,
     raises: Vec<(&'a CopyItem, LeaderEpoch)>,
     out_of_range: Vec<&'a RequestedPartition<'a>>,
-    /// With the start of the source's log, and with where the logs part.
+    /// The partitions that are behind the source's log start offset, with that offset. `diverged` holds those whose
+    /// logs have diverged, with the divergence point.
     overtaken: Vec<(&'a RequestedPartition<'a>, Offset)>,
     diverged: Vec<(&'a RequestedPartition<'a>, Divergence)>,
     failures: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<MirrorFailure>>>,
@@ -73,7 +78,7 @@ impl<'a> ResponseRound<'a> {
         }
     }
 
-    /// Finds out whether the source still has the logs of those partitions whose copying was interrupted.
+    /// Checks that the source still has the same logs for the partitions whose copying was interrupted.
     pub async fn verify(&mut self, served: Vec<&'a RequestedPartition<'a>>) {
         let link = &self.shared.link;
         let now = self.shared.link.env().now();
@@ -82,7 +87,7 @@ impl<'a> ResponseRound<'a> {
         {
             let RequestedPartition { item, at, .. } = requested;
             let mut progress = requested.item.progress.lock();
-            // A tiered log that has just started empty has yet to raise its start in the tier.
+            // A tiered log that has just restarted empty has not yet raised its log start offset in the tier.
             let start = missing_offsets(&item.partition).map_or(at.log_start, |missing| missing.end);
             progress.verified_in = (at.from <= start).then_some(item.source_epoch);
             // Only committed batches can be read.
@@ -104,7 +109,7 @@ impl<'a> ResponseRound<'a> {
         }
     }
 
-    /// True if the log has grown.
+    /// Processes the response for one partition. Returns true if the log has grown.
     pub async fn take(&mut self, requested: &'a RequestedPartition<'a>, response: PartitionData) -> bool {
         let parting = &response.diverging_epoch;
         let is_verified = requested.item.progress.lock().verified_in.is_some();
@@ -135,7 +140,7 @@ impl<'a> ResponseRound<'a> {
             overtaken.into_iter().filter(|(requested, start)| self.may_skip(requested, *start)).collect();
         let cuts: Vec<_> =
             diverged.into_iter().filter(|(requested, parting)| self.may_truncate(requested, *parting)).collect();
-        // A log that is still being written refuses, and gets the same answer again.
+        // A log that is still being written rejects the operation, and gets the same response on the next fetch.
         join_all(starts.iter().map(|(it, start)| it.item.partition.restart_at(&it.at, *start))).await;
         join_all(cuts.iter().map(|(it, parting)| it.item.partition.truncate_to_divergence(&it.at, *parting))).await;
         join_all(self.later_starts.iter().map(|(item, start)| item.partition.follow_log_start(*start))).await;
@@ -197,14 +202,15 @@ impl<'a> ResponseRound<'a> {
         if end == at.from
             && let Some(Ok((first, _))) = ottla_records::batches(batches.clone()).next()
         {
-            // As a rule the source's Metadata tells of its epoch first, but not after it was rebuilt on old disks.
+            // Normally the source's Metadata response reports a new epoch first, but not after the source was rebuilt
+            // on old disks.
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
             return Err(epoch_behind(&link.parts.metadata.image()));
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
         if item.note.accepted.contains_key(&item.partition.index()) {
-            // What was accepted is over, and does not cover a later loss.
+            // The accepted loss has been passed, and the acceptance must not cover a later loss.
             self.failures.entry(item.partition.topic_id()).or_default().insert(item.partition.index(), None);
         }
         if response.log_start_offset.min(at.high_watermark) > at.log_start {
@@ -213,7 +219,7 @@ impl<'a> ResponseRound<'a> {
         Ok(end > at.from)
     }
 
-    /// Waits until this cluster gives out no id near those in these batches.
+    /// Waits until this cluster no longer allocates producer ids close to those in these batches.
     async fn avoid_producers(&mut self, batches: &Bytes) -> Result<(), String> {
         let ids = ottla_records::batches(batches.clone()).map_while(Result::ok).map(|(header, _)| header.producer_id);
         if let Some(near) = ids.filter(|id| *id >= 0 && !self.producers.is_clear_of(*id)).max() {
@@ -223,7 +229,7 @@ impl<'a> ResponseRound<'a> {
         Ok(())
     }
 
-    /// Finds out on which side the logs are out of the source's range.
+    /// Determines whether each out-of-range fetch offset is before the start or after the end of the source's log.
     async fn look_up_ranges(&mut self) {
         if self.out_of_range.is_empty() {
             return;
@@ -249,7 +255,8 @@ impl<'a> ResponseRound<'a> {
         }
     }
 
-    /// A deposed leader that is unaware of its successor lacks the successor's records, which are not lost.
+    /// Ignores divergence reported by a deposed leader. A leader that is unaware of its successor lacks the successor's
+    /// records, but those are not lost.
     async fn ignore_deposed_leader(&mut self) {
         let doubted: Vec<_> = self.diverged.extract_if(.., |(requested, _)| requested.item.source_epoch >= 0).collect();
         if doubted.is_empty() {
@@ -278,7 +285,7 @@ impl<'a> ResponseRound<'a> {
         }
     }
 
-    /// True if the log may begin anew at `start`; else the partition fails.
+    /// Returns true if the log may restart empty at `start`. Otherwise, fails the partition.
     fn may_skip(&mut self, requested: &RequestedPartition<'_>, start: Offset) -> bool {
         let from = requested.at.from;
         let is_beginning = from == 0 && !requested.item.progress.lock().has_begun();
@@ -286,14 +293,15 @@ impl<'a> ResponseRound<'a> {
             return true;
         }
         if requested.item.progress.lock().is_first_copy {
-            // The copy follows the source's log start, so it would have deleted these records too.
+            // The copy follows the source's log start offset, so it would have deleted these records too.
             let mirror = &self.shared.link.name;
             let partition = &requested.item.partition;
             tracing::warn!(mirror, ?partition, from, start, "the source deleted records during the initial copy");
             requested.item.progress.lock().skipped += start - from;
             return true;
         }
-        // Streams deletes from these what it has processed, moments later, and sets no other limit.
+        // Kafka Streams deletes records from these topics moments after processing them, and sets no other retention
+        // limit.
         if requested.item.topic().ends_with("-repartition") && requested.item.partition.settings().retention_ms < 0 {
             let mirror = &self.shared.link.name;
             let partition = &requested.item.partition;
@@ -309,7 +317,7 @@ impl<'a> ResponseRound<'a> {
         false
     }
 
-    /// True if the log may drop what the source has lost; else the partition fails.
+    /// Returns true if the log may drop the records that the source has lost. Otherwise, fails the partition.
     fn may_truncate(&mut self, requested: &RequestedPartition<'_>, parting: Divergence) -> bool {
         let RequestedPartition { item, at, .. } = requested;
         let is_allowed = self.shared.link.settings.follows_unclean_elections
@@ -341,7 +349,7 @@ impl<'a> ResponseRound<'a> {
         false
     }
 
-    /// Counts an answer that begins with a batch which cannot be stored, and returns what to say of it.
+    /// Counts a response whose first batch cannot be stored, and returns the error message.
     fn damaged(&mut self, requested: &RequestedPartition<'_>, why: &str) -> String {
         let why = format!("Cannot store the source's batch at offset {}: {why}", requested.at.from);
         let mut progress = requested.item.progress.lock();
@@ -408,7 +416,7 @@ fn hidden(
     progress.hidden((at.from, batches, end), retention_ms, now_ms)
 }
 
-/// The entries of a log, in any format, up to the first whose checksum is wrong.
+/// The entries of a log, in any message format, that precede the first entry with an invalid checksum.
 fn sound_entries(log: &Bytes) -> Bytes {
     // An entry begins with its offset and the length of the rest.
     let entry = |from: usize| {

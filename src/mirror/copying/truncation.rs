@@ -1,7 +1,7 @@
-//! A leader's part in a failback: it names the records that have diverged, and later truncates them.
+//! The partition leader's part in a failback: it identifies the diverged records, and later truncates them.
 //!
 //! Invariant: a partition copies nothing until every replica is truncated. The two clusters may have used the same
-//! leader epochs for different records, so a replica that was away could not tell where its log diverges.
+//! leader epochs for different records, so a replica that was unavailable could not determine where its log diverges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use ottla_metadata::{
 };
 use ottla_partitions::{Partition, unlevel_replicas};
 
-/// Room for the markers of some 800 transactions, which follow the stop offset at the source.
+/// Enough space for the markers of about 800 transactions, which follow the cutover offset at the source.
 const MARKERS_BYTES: i32 = 64 << 10;
 
-/// Takes the next step for the partitions that this broker leads. True while one of them has more to do.
+/// Runs the next failback step for the partitions that this broker leads. Returns true while any of them has work left.
 pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
     let mut is_running = false;
     let mut truncated = Vec::new();
@@ -52,7 +52,8 @@ pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
     is_running
 }
 
-/// Asks the source which transactions it aborted at its stop. This cluster may have committed them afterwards.
+/// Queries the source for the transactions that it aborted at its cutover. This cluster may have committed them
+/// afterwards.
 async fn find_aborted(link: &MirrorLink, led: &[Arc<Partition>], cuts: &BTreeMap<PartitionIndex, Offset>) {
     let progress = |partition: &Partition| link.status.partitions.lock().get(&partition.id()).cloned();
     let unknown = led.iter().filter_map(|it| Some((PartitionName::new(it.topic(), it.index()), progress(it)?)));
@@ -63,15 +64,15 @@ async fn find_aborted(link: &MirrorLink, led: &[Arc<Partition>], cuts: &BTreeMap
         let (Some(progress), Ok(fetched)) = (unknown.get(&name), fetched) else { continue };
         let cut = cuts[&name.partition];
         let fetched = fetched.unwrap_or_default();
-        // The response may have had no room for this partition.
+        // The response may have had no space left for this partition.
         if !fetched.records.is_empty() || fetched.unstable.start <= cut {
             progress.lock().aborted_from = Some(fetched.aborted.iter().fold(cut, |first, (_, it)| first.min(*it)));
         }
     }
 }
 
-/// For the partitions that have deleted records, whether the source has some of them that its `retention.ms` keeps;
-/// `None` if it does not say. They can only be copied by starting empty.
+/// For each partition that has deleted records, whether the source still has some of them within its `retention.ms`;
+/// `None` if the source does not respond. Such records can only be copied by restarting with an empty log.
 async fn lacking_starts(
     link: &MirrorLink,
     image: &ClusterImage,
@@ -88,7 +89,7 @@ async fn lacking_starts(
     kept.map(|(name, kept)| (name.partition, kept.ok().map(|it| (0..starts[&name.partition]).contains(&it)))).collect()
 }
 
-/// True once all replicas end at `cut` or before it.
+/// Runs one failback step for a partition. Returns true once all replicas end at or before `cut`.
 async fn step(
     link: &MirrorLink,
     topic: &Topic,
@@ -114,7 +115,7 @@ async fn step(
         );
         let failure = MirrorFailure { cure: MirrorCure::CopyAnew, at: at.from, why };
         let failures = BTreeMap::from([(partition.index(), Some(failure))]);
-        // The next look tries again.
+        // The next iteration retries.
         let _ = link.change(MirrorChange::Fail { topic: topic.id.0, failures }).await;
         return false;
     }

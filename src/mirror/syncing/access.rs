@@ -1,8 +1,9 @@
-//! Copies the ACLs and the quotas of the source.
+//! Copies the source's ACLs and quotas. The mirror tracks them in *notes*: strings that it stores in the cluster
+//! metadata, each with a prefix for its kind.
 //!
-//! Invariants: the mirror changes and deletes only what it has made itself. It notes that in the metadata before it
-//! makes it. When its last topic is stopped, it hands all of that over. An ACL that both clusters had, and that the
-//! mirror may not change, blocks the cutover while only one of them has it.
+//! Invariants: the mirror changes and deletes only what it created itself, and stores a note before it creates
+//! anything. When its last topic is cut over, it hands over control of all of these. An ACL that both clusters had, and
+//! that the mirror may not change, blocks the cutover while only one of the clusters has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,31 +19,32 @@ use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
 use ottla_metadata::{Failback, MirrorChange, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{Acl, AclFilter, PatternType, Permission, ResourcePattern, ResourceType};
 
-/// The ACLs that one request creates or deletes.
+/// The maximum number of ACLs that one request creates or deletes.
 const ACLS_AT_ONCE: usize = 1000;
 const EXCLUDE: &str = "use --alter to add it to acls.exclude";
 
-/// How the notes of each kind begin.
+/// The note prefixes for each kind of copied resource.
 const ACL: &str = "StandardAcl";
 const QUOTA: &str = "Quota";
 pub const USER: &str = "User ";
-/// How the notes begin of the ACLs that were handed over, and of the denials that the source had before the mirror. The
-/// latter alone says that these were looked for.
+/// The note prefixes for ACLs that were handed over, and for Deny ACLs that the source had before the mirror was
+/// created. The latter prefix alone records that those Deny ACLs were looked for.
 pub const HANDED_OVER: &str = "HandedOver ";
 const OLDER: &str = "Older ";
-/// Of the ACLs that both clusters have although the mirror has not created them.
+/// The note prefix for ACLs that both clusters have, although the mirror did not create them.
 const SHARED: &str = "Shared ";
-/// Of the ACLs that only this cluster has, although the source had them or may have had them.
+/// The note prefix for ACLs that only this cluster has, although the source had them or may have had them.
 pub const UNMATCHED: &str = "Unmatched ";
-/// Starts the notes of what the source had copied from this cluster, and this cluster had deleted before its failback.
-/// Such a note lasts while only the source has the ACL or user. The prefix alone records that they were looked for.
+/// The note prefix for ACLs and users that the source had copied from this cluster, and that this cluster deleted
+/// before its failback. Such a note is kept while only the source has the ACL or user. The prefix alone records that
+/// they were looked for.
 pub const REVOKED: &str = "Revoked ";
-/// Starts the notes of the topics whose failback has begun and has not completed, even if it was abandoned.
+/// The note prefix for topics whose failback has started but not completed, even if it was abandoned.
 pub const UNFINISHED: &str = "Unfinished ";
-/// Of the erasures that this cluster had and the source had not, at a failback.
+/// The note prefix for erasure jobs that this cluster had at a failback and the source did not.
 pub const UNSHARED: &str = "Unshared ";
 
-/// Brings the notes up to date that no later round could make.
+/// Updates the notes that a later sync round could no longer determine.
 pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
     note_initial_state(link).await?;
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
@@ -67,15 +69,15 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     note(link, "", Vec::from_iter(kept.into_iter().chain(handed)).into_iter()).await
 }
 
-/// Notes, once, what both clusters had before the mirror.
+/// Records, once, what both clusters had before the mirror was created.
 pub async fn note_initial_state(link: &MirrorLink) -> Result<(), String> {
-    // The error shows when ACLs are copied.
+    // Any error is reported later, when ACLs are copied.
     let _ = note_older_denials(link).await;
     origins::note_once(link).await
 }
 
-/// For a failback: what either cluster had copied from the other follows the source again, also its deletion. `copies`
-/// are the notes of the source's mirrors.
+/// During a failback, makes everything that either cluster had copied from the other follow the source again, including
+/// deletions. `copies` are the notes of the source's mirrors.
 pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<String>) -> Result<(), String> {
     let present = present(link, local).await?;
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
@@ -93,8 +95,9 @@ pub async fn note_revoked(link: &MirrorLink, local: &KafkaClient, copies: &[Stri
     note(link, REVOKED, made(link, REVOKED).into_iter().chain(revoked(copies, &present))).await
 }
 
-/// Returns those of `missing`, the notes of one kind that only the source has, that this cluster has revoked. Forgets
-/// the other revocations of that kind, so that an ACL or user is copied if the source later creates it again.
+/// `missing` holds the notes of one kind for what only the source has. Returns those of them that this cluster has
+/// revoked. Forgets the other revocations of that kind, so that an ACL or user is copied if the source later recreates
+/// it.
 pub async fn retain_revoked(
     link: &MirrorLink,
     kind: &str,
@@ -117,7 +120,7 @@ pub async fn present(link: &MirrorLink, local: &KafkaClient) -> Result<BTreeSet<
     Ok(acls.chain(credentials_of(&link.parts.metadata.image()).map(|it| user_note(&it))).collect())
 }
 
-/// A cluster without an authorizer has none.
+/// The ACLs of this cluster. A cluster without an authorizer has none.
 pub async fn local_acls(local: &KafkaClient) -> Result<Vec<Acl>, String> {
     match local.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled => Ok(Vec::new()),
@@ -142,7 +145,7 @@ pub fn unmarked(note: &str) -> &str {
     [HANDED_OVER, SHARED, UNMATCHED].iter().find_map(|mark| note.strip_prefix(mark)).unwrap_or(note)
 }
 
-/// True if all topics are copied from the beginning, so that nothing of an earlier stop is in use.
+/// True if all topics are being copied from scratch, so that nothing from an earlier cutover is in use.
 fn is_second_attempt(link: &MirrorLink) -> bool {
     let image = link.parts.metadata.image();
     let mut topics = MirroredTopic::existing(&image, &link.name).peekable();
@@ -158,19 +161,19 @@ fn is_of_a_copy(note: &str) -> bool {
     [ACL, QUOTA, USER].iter().any(|kind| note.starts_with(kind))
 }
 
-/// Notes, once, the denials of the source that look like a fence but are older than the mirror.
+/// Records, once, the source's Deny ACLs that look like a producer fence for the cutover but predate the mirror.
 async fn note_older_denials(link: &MirrorLink) -> Result<(), String> {
     if link.settings.acls.is_empty() || !made(link, OLDER).is_empty() {
         return Ok(());
     }
-    // A mirror that an earlier release has run may be in the middle of its cutover.
+    // A mirror that was started by an earlier release may be in the middle of its cutover.
     let has_run = MirroredTopic::all(&link.parts.metadata.image(), &link.name).next().is_some();
     let acls = if has_run { Vec::new() } else { source_acls(link).await?.unwrap_or_default() };
     let older = acls.iter().filter(|acl| may_be_fence(acl) && !is_cluster_fence(acl)).map(|it| format!("{OLDER}{it}"));
     note(link, OLDER, older.chain([OLDER.to_owned()])).await
 }
 
-/// True once the mirror has stopped a topic, and copies none.
+/// True once the mirror has cut over at least one topic and is no longer copying any.
 pub fn has_stopped_all(link: &MirrorLink) -> bool {
     let image = link.parts.metadata.image();
     let mut notes = MirroredTopic::all(&image, &link.name).peekable();
@@ -202,7 +205,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let topics = MirroredTopic::existing(&image, &link.name).map(|(it, note)| (it.name.to_string(), note.is_closed()));
     let topics: BTreeMap<String, bool> = topics.collect();
     let was_handed_over = |acl: &Acl| handed_over.contains(&format!("{HANDED_OVER}{acl}"));
-    // Those of one topic follow again when it is copied again.
+    // The ACLs of a single topic follow the source again when that topic is copied again.
     let is_of_a_mirror = |Acl { pattern, .. }: &Acl| {
         (pattern.resource_type, pattern.pattern_type) == (ResourceType::Topic, PatternType::Literal)
             && topics.get(&pattern.name) == Some(&true)
@@ -226,7 +229,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let mut made = made(link, ACL);
     made.extend(has.iter().filter(|acl| is_of_a_mirror(acl) && was_handed_over(acl)).map(Acl::to_string));
     let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
-    // To delete a denial revokes nothing, so a denial is always copied back.
+    // Deleting a Deny ACL revokes no permission, so a Deny ACL is always copied back.
     let grants = listed.iter().filter(|acl| acl.rule.permission != Permission::Deny);
     let missing = grants.filter(|acl| !has.contains(acl)).map(Acl::to_string).collect();
     // A source without an authorizer lists no ACLs, although it still stores them.
@@ -280,8 +283,8 @@ fn drop_fences(link: &MirrorLink, wanted: &mut Vec<Acl>, notices: &mut Notices) 
     });
 }
 
-/// Reports the ACLs of `surplus`, which only this cluster has and the mirror does not delete, that the source once had.
-/// They are noted even if they are excluded, so that a failback does not copy them back.
+/// Reports the ACLs in `surplus` that the source once had. `surplus` holds the ACLs that only this cluster has and that
+/// the mirror does not delete. Even excluded ACLs get a note, so that a failback does not copy them back.
 async fn report_unmatched(
     link: &MirrorLink,
     mut surplus: Vec<&Acl>,
@@ -299,7 +302,7 @@ async fn report_unmatched(
     note(link, UNMATCHED, unmatched.into_iter()).await
 }
 
-/// `None` if the source does not serve DescribeAcls.
+/// The source's ACLs, or `None` if the source does not support DescribeAcls.
 pub async fn source_acls(link: &MirrorLink) -> Result<Option<Vec<Acl>>, String> {
     match link.source.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled => Ok(Some(Vec::new())),
@@ -348,8 +351,8 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
     Ok(())
 }
 
-/// True if the pattern is about topics that live in this cluster now, and about none that is still copied. `topics` has
-/// the latter as true.
+/// True if the pattern matches topics that have been cut over to this cluster, and no topic that is still being copied.
+/// In `topics`, the value is true for a topic that is still being copied.
 fn is_of_stopped_topics(pattern: &ResourcePattern, topics: &BTreeMap<String, bool>) -> bool {
     let is_meant = |(name, _): &(&String, &bool)| match pattern.pattern_type {
         PatternType::Literal => **name == pattern.name,
@@ -367,7 +370,7 @@ fn quota_note(QuotaOwner(parts): &QuotaOwner) -> String {
     std::iter::once(QUOTA.to_owned()).chain(parts.iter().map(part)).collect()
 }
 
-/// What the mirror has made of one kind.
+/// The mirror's notes that start with `kind`.
 pub fn made(link: &MirrorLink, kind: &str) -> BTreeSet<String> {
     mirrored_copies(&link.parts.metadata.image(), &link.name).into_iter().filter(|it| it.starts_with(kind)).collect()
 }

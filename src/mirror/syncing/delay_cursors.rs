@@ -21,9 +21,9 @@ pub struct HeldCursors(BTreeMap<PartitionName, (StoredCommit, Offset)>);
 /// The cursors of one delay topic.
 pub struct TopicCursors<'a> {
     pub topic: &'a str,
-    /// As the source has just reported them.
+    /// The cursors that the source has just reported.
     pub newest: &'a mut StoredCommits,
-    /// As they were released in the previous round.
+    /// The cursors that were released in the previous round.
     pub released: &'a StoredCommits,
 }
 

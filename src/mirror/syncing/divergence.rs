@@ -43,7 +43,7 @@ pub async fn check(
     epochs_up_to(link, local, &cuts, ends, takeover).await
 }
 
-/// The epochs of partitions whose `cuts` are checked.
+/// Returns the diverged epochs of partitions whose `cuts` have already been checked.
 pub async fn epochs(
     link: &MirrorLink,
     local: &KafkaClient,

@@ -1,4 +1,5 @@
-//! Where partitions end at the source and here, and since when a compacted topic has had all that its source had.
+//! Partition end offsets at the source and in this cluster, and tracking of when a compacted topic was last caught up
+//! with its source.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use ottla_metadata::{Failback, MirrorChange, MirroredTopic, ResourceKind, Topic}
 /// Offsets by partition.
 pub type PartitionEnds = BTreeMap<PartitionName, Offset>;
 
-/// For each compacted topic, a time and the ends that its source had then.
+/// For each compacted topic, a mark: a timestamp and the source's end offsets at that time.
 #[derive(Default)]
 pub struct CatchUpMarks(BTreeMap<String, (WallMillis, PartitionEnds)>);
 
@@ -20,14 +21,14 @@ pub fn partitions_of(topic: &Topic) -> impl Iterator<Item = PartitionName> {
     (0..).zip(&topic.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
 }
 
-/// The high watermarks of those partitions that a cluster tells.
+/// The high watermarks of the given partitions, omitting those that the cluster does not report.
 pub async fn known_ends(client: &KafkaClient, partitions: &[PartitionName]) -> PartitionEnds {
     let times = partitions.iter().map(|name| (name.clone(), LATEST)).collect();
     let found = client.offsets_at(&times, Visible::Everything).await;
     found.into_iter().filter_map(|(name, end)| Some((name, end.ok()?))).collect()
 }
 
-/// The ends of all these partitions at the source.
+/// The end offsets of all given partitions at the source. Fails if any is unknown.
 pub async fn source_ends(
     link: &MirrorLink,
     partitions: &[PartitionName],
@@ -45,8 +46,8 @@ pub async fn source_ends(
 }
 
 impl CatchUpMarks {
-    /// Stores the time of each mark that the copy has reached. A topic gets a new mark when a quarter of its
-    /// `delete.retention.ms` has passed, so that its next leader can tell whether tombstones may be gone.
+    /// Stores the timestamp of each mark that the copy has reached. A topic gets a new mark after a quarter of its
+    /// `delete.retention.ms`, so that its next leader can determine whether tombstones may have been removed.
     pub async fn advance(&mut self, link: &MirrorLink, local: &KafkaClient) {
         let image = link.parts.metadata.image();
         let config = link.parts.config.load_full();

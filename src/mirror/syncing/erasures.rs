@@ -1,6 +1,6 @@
-//! Repeats the erasures of a source that is Ottla.
+//! Repeats the source's erasure jobs in this cluster, if the source runs Ottla.
 //!
-//! Invariant: a copy has the offsets and leader epochs of its source, so a job erases the same records here.
+//! Invariant: a copy has the same offsets and leader epochs as its source, so a job erases the same records here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,12 +15,14 @@ use ottla_base::ids::KafkaUuid;
 use ottla_client::{ClientError, Destination, KafkaClient, PartitionName};
 use ottla_metadata::{MirrorEdit, MirroredTopic, NewJob, ResourceKind, edit_mirror};
 
-/// How the note begins with the last job of the source that was looked at. The choice of topics follows.
+/// The prefix of the note that holds the last examined source job, followed by the topic selection.
 const LAST: &str = "Erasures ";
-/// So many jobs are given without looking whether this cluster has had them. A new mirror also goes back so far.
+/// Up to this many jobs are submitted without checking whether this cluster already has them. A new mirror also starts
+/// this many jobs back.
 const FEW: u32 = 20;
 
-/// Before the first topic is copied: the source has already removed what its older jobs erase.
+/// Skips the source's older jobs before the first topic is copied, because the source has already removed the records
+/// that they erase.
 pub async fn skip_history(link: &MirrorLink) {
     if made(link, LAST).is_empty()
         && MirroredTopic::all(&link.parts.metadata.image(), &link.name).next().is_none()
@@ -50,8 +52,9 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     notices.publish(link)
 }
 
-/// For a failback of these topics: repeats all erasures of the source. Those of this cluster that the source never saw,
-/// by the notes of its mirrors, return from the archive, so that they filter what is copied.
+/// Exchanges erasure jobs for a failback of these topics. Repeats all of the source's jobs here. This cluster's jobs
+/// that the source never saw, according to the notes of its mirrors, are restored from the archive so that they filter
+/// the copied records.
 pub async fn exchange(
     link: &MirrorLink,
     local: &KafkaClient,
@@ -78,7 +81,7 @@ pub async fn exchange(
                     "of this cluster would also erase newer records when they are copied from the source",
                 ));
             }
-            // The source's mirror skips the jobs of topics that it has stopped, and still advances `after`.
+            // The source's mirror skips the jobs of topics that it has cut over, but still advances `after`.
             let note = MirroredTopic::named(&image, &job.topic);
             if job.id > after || note.is_some_and(|note| job.given_ms >= note.caught_up_ms) {
                 link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
@@ -91,8 +94,8 @@ pub async fn exchange(
     note(link, UNSHARED, unshared.into_iter()).await
 }
 
-/// Returns the salts of the source's jobs, or why the failback must not continue. It also checks the jobs that this
-/// cluster has: an ordinary round may have repeated one unchecked.
+/// Returns the salts of the source's jobs, or the reason why the failback must not continue. Jobs that this cluster
+/// already has are checked too, because an ordinary round may have repeated one without this check.
 async fn survey(
     link: &MirrorLink,
     topics: &[String],
@@ -112,7 +115,7 @@ async fn survey(
     conflict.map_or(Ok(salts), Err)
 }
 
-/// True for a job that the source gave after the failover, if a diverged record here lies beyond its reach.
+/// True if the source started the job after the failover, and the job does not cover a diverged record in this cluster.
 fn misses_diverged(job: &JobDetails, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
     job.ends.iter().any(|end| {
         let of = epochs.get(&PartitionName::new(&job.topic, end.partition));
@@ -120,7 +123,7 @@ fn misses_diverged(job: &JobDetails, epochs: &BTreeMap<PartitionName, DivergedEp
     })
 }
 
-/// True for a job of this cluster whose epoch has passed that of the records which the source wrote itself.
+/// True if this cluster's job has an epoch that reaches the epochs of the records that the source wrote itself.
 fn reaches_new_records(job: &JobDetails, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
     let of = |partition| epochs.get(&PartitionName::new(&job.topic, partition));
     job.ends.iter().any(|end| of(end.partition).is_some_and(|of| end.epoch >= of.source_first))
@@ -135,7 +138,8 @@ fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
     )
 }
 
-/// Repeats the source's erasures after the job `last`, in these topics or all, and notes how far if `is_noted`.
+/// Repeats the source's erasure jobs after job `last`, for the given topics or for all. Records the progress if
+/// `is_noted`.
 async fn repeat(
     link: &MirrorLink,
     local: &KafkaClient,
@@ -179,7 +183,8 @@ fn parse_last(note: &str) -> Option<(u32, &str)> {
     Some((id.parse().ok()?, choice))
 }
 
-/// `None` unless it erases records of a topic that is being copied. `id_of` gives its ID in the order's cluster.
+/// Converts a job into a job for this cluster. Returns `None` unless it erases records of a topic that is being copied.
+/// `id_of` returns the topic's ID in the cluster that the job comes from.
 fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u128) -> Result<Option<NewJob>, String> {
     let image = link.parts.metadata.image();
     let name = &job.topic;
@@ -230,7 +235,7 @@ fn with_hashes(after: u32, topics: Vec<String>) -> JobPageRequest {
     JobPageRequest { after, topics, with_hashes: true, is_for_mirror: true }
 }
 
-/// Kafka has no jobs, and Ottla 0.1 has no pages.
+/// Fetches one page of jobs. Kafka has no erasure jobs, and Ottla 0.1 does not support pagination.
 async fn page(client: &KafkaClient, requested: &JobPageRequest) -> Result<JobPage, ClientError> {
     match client.ask(Destination::Any, requested).await {
         Err(why) if why.lacks_facts() => {}

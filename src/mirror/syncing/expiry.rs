@@ -1,5 +1,6 @@
-//! Names the records that the source deleted during the first copy, and the unread ones that retention would delete
-//! after the stop. Kafka deletes whole segments, so a quiet topic holds far more there than its retention says.
+//! Reports records that the source deleted during the initial copy, and unread records that retention would delete
+//! after the cutover. Kafka deletes only whole segments, so a low-traffic topic holds far more data there than its
+//! retention settings imply.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use ottla_base::ids::DELAY_GROUP_PREFIX;
 use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, PartitionName};
 
-/// Publishes these notices. No stop waits for them.
+/// Publishes notices about skipped and expiring records. They never block a cutover.
 pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopier) {
     let Ok(all) = local.mirrors().await else { return };
     let mut notices = Notices::of(Area::Retention);

@@ -1,5 +1,5 @@
-//! The steps of a failback that concern the whole cluster: erasures before the diverged records are saved, and groups,
-//! ACLs, quotas and users before they are dropped.
+//! The cluster-wide steps of a failback. Erasure jobs are handled before the diverged records are saved; groups, ACLs,
+//! quotas and users are handled before those records are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ pub fn awaits_access(link: &MirrorLink) -> bool {
     running(&link.parts.metadata.image(), &link.name).any(|(_, failback)| failback.phase < Truncating)
 }
 
-/// Takes the steps that are due. One that fails is a notice, and the next round tries again.
+/// Runs the failback steps that are due. A failed step is reported as a notice, and retried in the next round.
 pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) {
     let image = link.parts.metadata.image();
     let mut notices = Notices::of(Area::Failback);
@@ -52,7 +52,7 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         }
         let cuts = cuts(within(Resetting));
         if !cuts.is_empty() {
-            // The leaders judge by the source's retention whether they lack records.
+            // The leaders use the source's retention settings to decide whether they are missing records.
             topic_settings::copy(link, local, view).await.map_err(|notice| notice.text)?;
             origins::begin_failback(link, local, takeover(link).await?.copies).await?;
             rewind_groups(link, local, &cuts, &mut notices).await?;
@@ -79,7 +79,8 @@ pub async fn note_running(link: &MirrorLink) -> Result<(), String> {
     note_unfinished(link, &names, true).await
 }
 
-/// Repeats the erasure step for those of the topics that wait to be saved. Either cluster may have erased since.
+/// Repeats the erasure step for those of the topics whose diverged records are waiting to be saved. Either cluster may
+/// have run an erasure since.
 pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), String> {
     let image = link.parts.metadata.image();
     let names = BTreeSet::from_iter(names.iter().map(String::as_str));
@@ -155,7 +156,8 @@ fn cuts<'a>(topics: impl Iterator<Item = &'a (&'a Topic, Failback)>) -> BTreeMap
     cuts
 }
 
-/// No group may stay beyond where the logs part, or beyond its offset at the source: it would skip records.
+/// Rewinds group offsets. No group may stay beyond the divergence point or beyond its offset at the source, because it
+/// would skip records.
 async fn rewind_groups(
     link: &MirrorLink,
     local: &KafkaClient,

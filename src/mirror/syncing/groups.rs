@@ -1,8 +1,8 @@
-//! Copies the committed offsets of the source's groups, and their settings.
+//! Copies the committed offsets and the settings of the source's groups.
 //!
-//! Invariants: an offset is committed here only when the copy has reached it, and never for a group that has members
-//! here. A group that has read on here keeps its offset, and the stop waits until someone resolves that. In doubt it
-//! gets the offset of the source, and skips nothing.
+//! Invariants: an offset is committed in this cluster only once the copy has reached it, and never for a group that has
+//! members here. A group that has consumed further here keeps its offset, and the cutover waits until an operator
+//! resolves the conflict. When in doubt, a group gets the source's offset, so that it skips no records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,7 +35,7 @@ const RESOLVE: &str = "To use the source's offsets, stop the group's members in 
 #[derive(Default)]
 pub struct GroupCopier {
     groups: BTreeMap<String, SeenGroup>,
-    /// The ids of the copies. The offsets of one that is made anew have gone with it.
+    /// The topic ids of the copies. When a copy is recreated, its group offsets are deleted with it.
     topics: BTreeSet<u128>,
     guard: OffsetGuard,
     cursors: HeldCursors,
@@ -78,7 +78,8 @@ impl GroupCopier {
         self.groups.iter().map(|(id, seen)| (id.as_str(), &seen.commits))
     }
 
-    /// A source does not say which records after its start offset a share group has completed.
+    /// Reports how many records each share group may receive again. The source does not report which records after the
+    /// start offset a share group has completed.
     async fn announce_repeats(&self, link: &MirrorLink, notices: &mut Notices) {
         for seen in self.groups.values().filter(|seen| seen.listing.family == GroupFamily::Share) {
             let positions = share_positions(&link.source, &seen.listing).await.unwrap_or_default();
@@ -94,7 +95,7 @@ impl GroupCopier {
         }
     }
 
-    /// Fails if a group has committed for a stopping topic since the last copy.
+    /// Fails if a group has committed offsets for a topic in cutover since the offsets were last copied.
     pub async fn check_unmoved(&mut self, link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
         let mut notices = Notices::of(Area::Groups);
         let moved = self
@@ -107,7 +108,7 @@ impl GroupCopier {
         moved.or(notices.into_blocking()).map_or(Ok(()), Err)
     }
 
-    /// For a forced stop: commits what the source last told, but no more than the copy has.
+    /// For a forced cutover: commits the offsets that the source last reported, capped at the end of the copy.
     pub async fn clamp(&mut self, link: &MirrorLink, local: &KafkaClient) {
         let mut notices = Notices::of(Area::Groups);
         let stopping = copied_topics(link);
@@ -121,11 +122,12 @@ impl GroupCopier {
             forced.groups.insert(id.clone(), SeenGroup { commits, written, ..SeenGroup::new(listing) });
         }
         forced.write(link, local, GroupRound::Forced, &mut notices).await;
-        // A forced stop waits for nothing.
+        // A forced cutover waits for nothing.
         let _ = notices.publish(link);
     }
 
-    /// Asks the source. Returns a group whose offset for a stopping topic has changed.
+    /// Reads the group offsets from the source. Returns a group whose offset has changed for a topic in cutover, if
+    /// any.
     async fn read(
         &mut self,
         link: &MirrorLink,
@@ -138,7 +140,8 @@ impl GroupCopier {
         let stable = topics.iter().filter(|(_, note)| round == GroupRound::Last && note.is_stopping());
         let stable: BTreeSet<String> = stable.map(|(name, _)| name.clone()).collect();
         let found = link.source.commits_of_groups(&listings, &stable).await;
-        // Offsets also vanish with their topic, or with the right to see it. Then the copy keeps its own.
+        // Offsets also disappear when their topic is deleted, or the permission to see it is revoked. The copy then
+        // keeps its offsets.
         let names: Vec<&str> = topics.keys().map(String::as_str).collect();
         let view = SourceView::of(link, &link.source, Some(&names)).await?;
         let mut before = std::mem::take(&mut self.groups);
@@ -161,7 +164,8 @@ impl GroupCopier {
                 Ok(commits) => commits,
                 Err(why) if why.code() == ErrorCode::GroupIdNotFound => StoredCommits::new(),
                 Err(why) => {
-                    // A group that the login may no longer describe is invisible, as any other such group.
+                    // A group that the mirror's principal may no longer describe is treated as invisible, like any
+                    // other such group.
                     if listed.contains(&id) || why.code() != ErrorCode::GroupAuthorizationFailed {
                         notices.add(about(&id, why.into()), true);
                         self.groups.extend(seen.map(|seen| (id, seen)));
@@ -199,14 +203,16 @@ impl GroupCopier {
     async fn list(&self, link: &MirrorLink) -> Result<(Vec<GroupListing>, BTreeSet<String>), String> {
         let mut listings = link.source.list_groups().await?;
         listings.retain(|listing| link.settings.copies_group(&listing.id));
-        // A list also lacks the groups whose coordinator is away: only that can tell whether one is deleted.
+        // The list also omits groups whose coordinator is unavailable, and only the coordinator can confirm that a
+        // group was deleted.
         let listed: BTreeSet<String> = listings.iter().map(|listing| listing.id.clone()).collect();
         listings
             .extend(self.groups.values().filter(|it| !listed.contains(&it.listing.id)).map(|it| it.listing.clone()));
         Ok((listings, listed))
     }
 
-    /// Commits what has changed, and at a stop all. Offsets are also renewed before they could expire.
+    /// Commits the offsets that have changed, or all offsets at a cutover. Offsets are also committed again before they
+    /// could expire.
     async fn write(&mut self, link: &MirrorLink, local: &KafkaClient, round: GroupRound, notices: &mut Notices) {
         let image = link.parts.metadata.image();
         let now = link.env().now();
@@ -271,7 +277,7 @@ impl GroupCopier {
     }
 }
 
-/// A source before Kafka 4.1 does not list the groups that have settings.
+/// Copies the group settings. A source older than Kafka 4.1 cannot list the groups that have settings.
 async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices) -> Result<(), String> {
     let listed = match link.source.list_config_resources(&ConfigResource::Group(String::new())).await {
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => return Ok(()),
@@ -297,7 +303,7 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
     Ok(())
 }
 
-/// The topics whose offsets are copied. One that has failed may be another topic at the source by now.
+/// The topics whose group offsets are copied. A failed topic may have been replaced by a different topic at the source.
 fn copied_topics(link: &MirrorLink) -> BTreeMap<String, MirroredTopic> {
     let image = link.parts.metadata.image();
     let topics = MirroredTopic::existing(&image, &link.name).filter(|(_, note)| note.is_closed() && !note.is_orphan());

@@ -1,7 +1,7 @@
-//! Copies everything of one mirror but its records, round after round, and carries out its stops. The active broker
-//! with the lowest id does that.
+//! The sync task of one mirror. In repeated rounds, it copies everything except records, and performs cutovers. It runs
+//! on the active broker with the lowest id.
 //!
-//! Invariant: every step may be repeated, cut short, or taken by two brokers at once.
+//! Invariant: every step may be repeated, interrupted, or run by two brokers at once.
 
 mod access;
 mod delay_cursors;
@@ -43,15 +43,16 @@ use ottla_admin::mirrors::{FailbackPhase, MirrorNotice, MirrorState};
 use ottla_client::{KafkaClient, Visible};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
 
-/// The pause between two rounds while a stop waits, and the least at all.
+/// The pause between rounds while a cutover is waiting, and the minimum pause otherwise.
 const STOPPING_PAUSE: Duration = Duration::from_millis(100);
-/// Other rounds take a tenth of the time, unless they are very long: one may only have waited for timeouts.
+/// Other rounds are paced to take a tenth of the time. The pause is capped, because a very long round may only have
+/// waited for timeouts.
 const PAUSE_PER_ROUND: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(20);
-/// For so long, at least, a stop has the task to itself.
+/// The minimum time for which a cutover has exclusive use of the task.
 const STOP_HEAD_START: Duration = Duration::from_secs(2);
 
-/// Runs for ever.
+/// Runs the sync task indefinitely.
 pub async fn run(link: Arc<MirrorLink>) {
     let Some(local) = link.local_client() else { return };
     *link.status.sync.lock() = Some(SyncStatus::default());
@@ -71,7 +72,7 @@ pub async fn run(link: Arc<MirrorLink>) {
     loop {
         let goals = SyncGoals::of(&images.borrow_and_update(), &link.name);
         let began = env.now();
-        // A round may wait long for a source that is gone, and a forced stop must not wait for it.
+        // A round may wait a long time for a source that is lost, and a forced cutover must not wait for that round.
         let is_newly_forced =
             |image: &Arc<ClusterImage>| !goals.is_forced && SyncGoals::of(image, &link.name).is_forced;
         let waits_for = tokio::select! {
@@ -96,11 +97,11 @@ pub async fn run(link: Arc<MirrorLink>) {
     }
 }
 
-/// What of the metadata makes the next round begin at once.
+/// The parts of the metadata whose change starts the next round immediately.
 #[derive(PartialEq, Eq)]
 struct SyncGoals {
     definition: MirrorDefinition,
-    /// The topics that are not stopped, and those of them that are stopping.
+    /// The number of topics that are not cut over yet, and how many of them are in cutover.
     closed: usize,
     stopping: usize,
     is_stopping: bool,
@@ -131,12 +132,12 @@ struct MirrorSyncer<'a> {
     marks: CatchUpMarks,
     stop: DrainedStop,
     isolation: IsolationCheck,
-    /// When a stop that waits next has to make way for an ordinary round.
+    /// When a waiting cutover must next yield to an ordinary round.
     ordinary_at: Option<Instant>,
 }
 
 impl MirrorSyncer<'_> {
-    /// Returns what a stop waits for.
+    /// Runs one sync round. Returns what the cutover is waiting for, if anything.
     async fn round(&mut self, goals: &SyncGoals) -> Option<MirrorNotice> {
         let link = self.link;
         if goals.is_forced {
@@ -156,7 +157,7 @@ impl MirrorSyncer<'_> {
             }
         };
         link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
-        // Both come before a topic is adopted, which would hide that the last one was stopped.
+        // Both steps must run before a topic is adopted, because that would hide that the last topic was cut over.
         if let Err(why) = access::prepare(link, &self.local).await {
             let failure = Notices::of(Area::Acls).publish_result::<()>(link, Err(why)).err();
             return failure.filter(|_| goals.is_stopping);
@@ -183,7 +184,7 @@ impl MirrorSyncer<'_> {
         waits_for
     }
 
-    /// Copies all but the records. The error is the first that would make a stop incomplete.
+    /// Copies everything except records. Returns the first error that would make a cutover incomplete.
     async fn copy_all(&mut self, view: &SourceView, goals: &SyncGoals, round: GroupRound) -> Result<(), MirrorNotice> {
         let link = self.link;
         let local = &self.local;
@@ -206,7 +207,7 @@ impl MirrorSyncer<'_> {
         topics.and(settings).and(erasures).and(access).and(groups)
     }
 
-    /// One attempt of a stop that loses nothing.
+    /// Makes one attempt at a lossless cutover.
     async fn stop_if_drained(&mut self, view: &SourceView, goals: &SyncGoals) -> Result<(), MirrorNotice> {
         let link = self.link;
         self.topics.follow(link, view, &goals.definition).await?;
@@ -218,12 +219,12 @@ impl MirrorSyncer<'_> {
         stop::check_identity(link, &self.local, &copied).await?;
         let is_whole = goals.definition.state == MirrorState::Stopping;
         if is_whole {
-            // This stop speaks for all of the source.
+            // This cutover covers the whole source.
             stop::watch(link, view).await;
             self.topics.forget_hidden();
         }
         self.copy_all(view, goals, GroupRound::Last).await?;
-        // Nothing may have changed at the source while the rest was copied.
+        // Verify that nothing changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
         let view = Notices::of(Area::Source).publish_result(link, view)?;
         stop::check_view(link, &view, &stopping, &goals.definition).await?;

@@ -1,4 +1,4 @@
-//! What a round has to tell the operator, by area. A new error is also logged.
+//! The notices that a sync round reports to the operator, grouped by area. New errors are also logged.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub enum Area {
 pub struct Notices {
     area: Area,
     all: Vec<MirrorNotice>,
-    /// The errors after which a stop of their topic would be incomplete.
+    /// The errors that would make a cutover of their topic incomplete.
     blocking: Vec<MirrorNotice>,
 }
 
@@ -38,7 +38,7 @@ impl Area {
         WORDS[self as usize]
     }
 
-    /// An error of this area, about a topic or none.
+    /// Creates an error notice for this area, optionally about a topic.
     pub fn error(self, topic: Option<&str>, text: impl Into<String>) -> MirrorNotice {
         let area = self.word().to_owned();
         let topic = topic.map(str::to_owned);
@@ -51,12 +51,12 @@ impl Notices {
         Notices { area, all: Vec::new(), blocking: Vec::new() }
     }
 
-    /// Something is left out on purpose.
+    /// Reports that something is deliberately not copied.
     pub fn leave_out(&mut self, topic: Option<&str>, text: impl Into<String>) {
         self.add(MirrorNotice { is_error: false, ..self.area.error(topic, text) }, false);
     }
 
-    /// Something could not be copied, and a stop waits for it.
+    /// Reports that something could not be copied. This blocks the cutover.
     pub fn fail(&mut self, topic: Option<&str>, text: impl Into<String>) {
         self.add(self.area.error(topic, text), true);
     }
@@ -70,23 +70,23 @@ impl Notices {
         !self.blocking.is_empty()
     }
 
-    /// The first notice that a stop waits for.
+    /// The first notice that blocks a cutover.
     pub fn into_blocking(self) -> Option<MirrorNotice> {
         self.blocking.into_iter().next()
     }
 
-    /// Replaces the notices of the area. Fails with the first that a stop waits for.
+    /// Replaces the published notices of the area. Fails with the first notice that blocks a cutover.
     pub fn publish(mut self, link: &MirrorLink) -> Result<(), MirrorNotice> {
         let mut status = link.status.sync.lock();
         let notices = status.get_or_insert_default().notices.entry(self.area.word()).or_default();
-        // A text may name a time or an offset, so only a new subject is logged.
+        // The text may contain a time or an offset, so an error is logged only if its topic or group is new.
         let known: BTreeSet<_> = notices.iter().filter(|it| it.is_error).map(|it| (&it.topic, &it.group)).collect();
         for new in self.all.iter().filter(|it| it.is_error && !known.contains(&(&it.topic, &it.group))).take(10) {
             let MirrorNotice { area, topic, group, text, .. } = new;
             tracing::warn!(mirror = link.name, area, topic, group, why = text, "mirror synchronization error");
         }
         if let Area::Groups = self.area {
-            // A coordinator that is loading fails one round.
+            // A coordinator that is still loading causes an error for a single round.
             self.all.iter_mut().for_each(|it| it.is_incomplete &= known.contains(&(&it.topic, &it.group)));
         }
         *notices = self.all;

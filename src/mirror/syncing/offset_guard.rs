@@ -41,7 +41,7 @@ impl OffsetGuard {
         self.verdicts.clear();
     }
 
-    /// Called while the source is unavailable, because it may return with other logs.
+    /// Called while the source is unavailable, because it may come back with different logs.
     pub fn note_outage(&mut self) {
         self.trusted.clear();
     }
@@ -51,7 +51,7 @@ impl OffsetGuard {
         OffsetGuard { diverged: self.diverged.clone(), lacks_source: true, ..OffsetGuard::default() }
     }
 
-    /// True if an offset must not change from `here` to `new`. `None` is no offset.
+    /// True if an offset must not change from `here` to `new`. `None` means that there is no offset.
     pub fn holds(&self, name: &PartitionName, here: Option<Offset>, new: Option<Offset>) -> bool {
         let may_rise = if self.lacks_source { !self.diverged.contains(name) } else { self.trusted.contains(name) };
         (new < here || (new > here && !may_rise)) && self.verdicts.get(name) != Some(&true)

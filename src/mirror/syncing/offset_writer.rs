@@ -11,26 +11,27 @@ use ottla_base::ids::Offset;
 use ottla_client::{ClientError, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
 use ottla_metadata::ClusterImage;
 
-/// Which copy of the offsets this is.
+/// The kind of round in which offsets are copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum GroupRound {
     Ordinary,
-    /// Before a stop: every group is compared, and none may have offsets in an open transaction.
+    /// The last round before a cutover. Every group is compared, and none may have offsets in an open transaction.
     Last,
-    /// At a stop without the source: no offset lies beyond the end of its copy.
+    /// A forced cutover, without the source. No offset may lie beyond the end of its copy.
     Forced,
 }
 
 /// A group of the source.
 pub struct SeenGroup {
     pub listing: GroupListing,
-    /// Of the topics that are copied.
+    /// The group's commits at the source, for the topics that are copied.
     pub commits: StoredCommits,
     /// What this task has last committed here.
     pub written: PartitionEnds,
-    /// Earlier commits that the copy had not reached. One that always lags would never reach the newest.
+    /// Earlier commits that the copy had not reached yet. They are kept because a copy that always lags would never
+    /// reach the newest commit.
     pub awaited: StoredCommits,
-    /// When all of them were last found here, or committed; `None` if one has changed since.
+    /// When all of the group's offsets were last confirmed or committed here; `None` if one has changed since.
     pub settled: Option<Instant>,
 }
 
@@ -48,16 +49,17 @@ impl SeenGroup {
     }
 }
 
-/// What becomes of one offset of the source.
+/// What to do with one offset from the source.
 #[derive(PartialEq, Eq, Debug)]
 enum OffsetFate {
     Commit(Offset),
-    /// The group is further here.
+    /// The group has consumed further in this cluster.
     Keep,
     Wait,
 }
 
-/// `own` is the offset that the group itself has committed here, and `end` that of the copy, if it is known.
+/// Decides what to do with a source offset. `own` is the offset that the group itself has committed here, and `end` is
+/// the end offset of the copy, if known.
 fn fate(source: Offset, own: Option<Offset>, end: Option<Offset>, round: GroupRound) -> OffsetFate {
     match (end, round) {
         _ if own > Some(source) => OffsetFate::Keep,
@@ -74,19 +76,19 @@ pub struct OffsetWriter<'a> {
     pub local: &'a KafkaClient,
     pub image: &'a ClusterImage,
     pub ends: PartitionEnds,
-    /// The groups that have had members here, and the topics that are stopping.
+    /// The groups that have had members here, and the topics that are in cutover.
     pub joined: BTreeSet<String>,
     pub stopping: BTreeSet<String>,
     pub round: GroupRound,
 }
 
-/// The partitions for which a group has not got the offset of the source.
+/// The partitions for which a group did not receive the source's offset.
 #[derive(Default)]
 pub struct LeftOffsets {
     pub waiting: Vec<PartitionName>,
     /// See [`OffsetGuard::holds`].
     pub held: Vec<PartitionName>,
-    /// By topic, why the group keeps another offset here.
+    /// For each topic, why the group keeps a different offset here.
     pub kept: BTreeMap<String, String>,
 }
 
@@ -111,13 +113,13 @@ impl OffsetWriter<'_> {
         here: &PartitionEnds,
         guard: &OffsetGuard,
     ) -> Result<Vec<PartitionName>, ClientError> {
-        // The last round does not learn of all offsets of the topics that go on.
+        // The last round does not see all offsets of the topics that are still being mirrored.
         let is_gone = |name: &PartitionName| !seen.commits.contains_key(name) && self.round_of(name) == self.round;
         let unmoved = seen.written.iter().filter(|(name, offset)| is_gone(name) && here.get(*name) == Some(*offset));
         let (held, unmoved): (BTreeSet<_>, BTreeSet<_>) =
             unmoved.map(|(name, _)| name.clone()).partition(|name| guard.holds(name, here.get(name).copied(), None));
         if !unmoved.is_empty() && seen.listing.family != GroupFamily::Share {
-            // It is refused for a partition that members read here, and they keep it.
+            // The deletion is rejected for a partition that members are consuming here, so they keep the offset.
             self.local.delete_offsets(&seen.listing.id, &Vec::from_iter(unmoved)).await?;
         }
         seen.written.retain(|name, _| !is_gone(name) || held.contains(name));
@@ -151,7 +153,8 @@ impl OffsetWriter<'_> {
                 OffsetFate::Commit(offset) if !is_clamped && guard.holds(name, here, Some(offset)) => {
                     left.held.push(name.clone());
                 }
-                // Setting its start again would make a share group forget what it has completed behind it.
+                // Setting the start offset again would make a share group forget the records that it has completed
+                // beyond it.
                 OffsetFate::Commit(offset) if is_share && here == Some(offset) => {
                     seen.written.insert(name.clone(), offset);
                 }
@@ -190,7 +193,7 @@ impl OffsetWriter<'_> {
         let id = &seen.listing.id;
         let is_share = seen.listing.family == GroupFamily::Share;
         let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();
-        // If the answer is lost, what is found here later may be either one.
+        // If the response is lost, the offset found here later may be either the old or the new one.
         seen.written.retain(|name, _| !offsets.contains_key(name));
         let codes = match is_share {
             _ if commits.is_empty() => return Ok(left),

@@ -17,9 +17,9 @@ use ottla_base::ids::KafkaUuid;
 use ottla_client::{Destination, KafkaClient, is_retriable};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic, ProducerIdSpace, mirrored_copies};
 
-/// The note which says that [`note_once`] has run.
+/// The note that records that [`note_once`] has run.
 const CHECKED: &str = "OriginsChecked";
-/// The note which says that the others begin after an earlier mirror was deleted.
+/// The note that records that the history in the other notes is incomplete, because an earlier mirror was deleted.
 const INCOMPLETE: &str = "HistoryIncomplete";
 
 /// Notes the ACLs and users that an earlier mirror may have copied. It must run before the first topic is created.
@@ -31,10 +31,11 @@ pub async fn note_once(link: &MirrorLink) -> Result<(), String> {
     let image = link.parts.metadata.image();
     let topics = Vec::from_iter(MirroredTopic::all(&image, &link.name).map(|(_, note)| note));
     let has_mirrored_before = if topics.is_empty() {
-        // Every mirror raises the floor with its first topic.
+        // Every mirror raises the producer ID floor with its first topic.
         ProducerIdSpace::of(&image).floor > 0
     } else {
-        // An earlier version has started this mirror. A copy gets a new ID only if an earlier one had the source's.
+        // An earlier version of Ottla started this mirror. A copy gets a new topic ID only if an earlier copy had the
+        // source's ID.
         topics.iter().any(|note| note.source_id != 0 && note.id != note.source_id)
     };
     let mut notes = if has_mirrored_before { of_unknown_origin(link, local).await? } else { Vec::new() };
@@ -76,7 +77,8 @@ pub async fn begin_failback(link: &MirrorLink, local: &KafkaClient, mut copies: 
     access::take_back(link, local, copies).await
 }
 
-/// The notes that follow from the `copies` of the source's mirrors. If there are none, it adds what they may have been.
+/// Returns the notes derived from `copies`, the notes of the source's mirrors. If `copies` is empty, fills it with the
+/// notes that it may have contained.
 async fn of_history(link: &MirrorLink, local: &KafkaClient, copies: &mut Vec<String>) -> Result<Vec<String>, String> {
     let theirs = match SourceUsers::of(link).await? {
         SourceUsers::Listed(users) => users,
@@ -119,7 +121,7 @@ async fn of_earlier_failover(link: &MirrorLink, local: &KafkaClient) -> Result<V
     let copied = BTreeSet::from_iter(copies.iter().map(|note| unmarked(note)));
     let acls = local_acls(local).await?.into_iter().map(|acl| acl.to_string());
     notes.extend(acls.filter(|acl| copied.contains(acl.as_str())).map(|acl| format!("{UNMATCHED}{acl}")));
-    // If the two histories disagree, either may be the older one, so no password that differs counts as intended.
+    // If the two histories disagree, either may be the older one, so no password difference is treated as intentional.
     let theirs = password_history(link, &copies);
     let ours = SeenSalts::read(&made(link, SALTS));
     let is_disputed = |user: &String| ours.get(user).zip(theirs.get(user)).is_some_and(|(ours, theirs)| ours != theirs);

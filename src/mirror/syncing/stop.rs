@@ -1,5 +1,5 @@
-//! The stop of a mirror's topics: when the source counts as drained, the stop that does not wait for that, and the
-//! watch for records that reach the source afterwards.
+//! The cutover of a mirror's topics: deciding when the source is drained, the forced cutover that does not wait for
+//! that, and detecting records that reach the source afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,15 +22,15 @@ use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
 use ottla_config::queues::delay_target;
 use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirrorDefinition, MirroredTopic, ResourceKind};
 
-/// A stop watches at most this many of the partitions that are still being copied.
+/// The maximum number of lagging partitions that a cutover watches.
 const WATCHED_MAX: usize = 64;
 const UNCORROBORATED: &str = "cannot confirm the source's metadata because no second source broker is available";
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A stop that waits for its source.
+/// The state of a cutover that waits for its source to drain.
 #[derive(Default)]
 pub struct DrainedStop {
-    /// The ends of the source, and since when they are known to be these.
+    /// The source's end offsets, and since when they are known to be unchanged.
     quiet: Option<(PartitionEnds, Instant)>,
     /// A sample of the partitions that were behind an idle source at the last check, with their ends at the source.
     behind: PartitionEnds,
@@ -55,8 +55,9 @@ impl DrainedStop {
         env.timeout(timeout, Box::pin(watching)).await;
     }
 
-    /// Fails unless the source has been quiet for `ottla.mirror.stop.quiet.ms`, has no open transaction, and all of it
-    /// is committed here. The offsets are its high watermarks, its last stable offsets, and the high watermarks here.
+    /// Fails unless the source has been idle for `ottla.mirror.stop.quiet.ms`, has no open transaction, and all of its
+    /// records are committed here. The offsets are the source's high watermarks, its last stable offsets, and the high
+    /// watermarks in this cluster.
     pub fn check(
         &mut self,
         link: &MirrorLink,
@@ -107,7 +108,8 @@ impl DrainedStop {
     }
 }
 
-/// The partitions of the topics that are stopping, by force or not. Without force, none may have failed.
+/// The partitions of the topics in a forced or a regular cutover, depending on `is_forced`. In a regular cutover, a
+/// failed partition is an error.
 pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionName>, MirrorNotice> {
     let image = link.parts.metadata.image();
     let mut partitions = Vec::new();
@@ -132,7 +134,7 @@ pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionNam
     }
 }
 
-/// The delay topics that are still mirrored, each with its target, if that is too.
+/// The pairs of delay topic and target topic in which both topics are still mirrored.
 fn delay_routes(image: &ClusterImage, link: &MirrorLink) -> Vec<(String, String)> {
     let topics = MirroredTopic::existing(image, &link.name).filter(|(_, note)| note.is_closed());
     let names: BTreeSet<&str> = topics.map(|(topic, _)| &*topic.name).collect();
@@ -184,7 +186,7 @@ pub async fn check_view(
     Ok(())
 }
 
-/// Makes the stopping topics writable, which end at `ends`.
+/// Makes the topics in cutover writable. Their partitions end at `ends`.
 pub async fn promote(link: &MirrorLink, ends: &PartitionEnds, is_forced: bool) -> Result<(), MirrorNotice> {
     let mut by_topic: BTreeMap<String, Vec<Offset>> = BTreeMap::new();
     ends.iter().for_each(|(name, end)| by_topic.entry(name.topic.clone()).or_default().push(*end));
@@ -194,7 +196,7 @@ pub async fn promote(link: &MirrorLink, ends: &PartitionEnds, is_forced: bool) -
     Ok(())
 }
 
-/// Stops without the source. The leaders abort the transactions that are open.
+/// Performs a forced cutover, without the source. The leaders abort any open transactions.
 pub async fn force(link: &MirrorLink, local: &KafkaClient, groups: &mut GroupCopier) -> Result<(), MirrorNotice> {
     let stopping = partitions(link, true)?;
     groups.clamp(link, local).await;
@@ -203,7 +205,7 @@ pub async fn force(link: &MirrorLink, local: &KafkaClient, groups: &mut GroupCop
     promote(link, &ends.map(|(end, name)| (name, end)).collect(), true).await
 }
 
-/// Notes the partitions of stopped topics that are longer at the source than their copies were at the stop.
+/// Records the partitions that have grown at the source beyond the end that their copies had at the cutover.
 pub async fn watch(link: &MirrorLink, view: &SourceView) {
     let image = link.parts.metadata.image();
     let stopped = MirroredTopic::existing(&image, &link.name).filter(|(_, note)| !note.is_closed());
@@ -225,7 +227,7 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
         }
         let mut late = note.late.clone();
         for (index, _) in (0..).zip(&original.partitions) {
-            // A partition that the source has got since the stop has no copy at all.
+            // A partition that was added at the source after the cutover has no copy at all.
             let stop = note.stops.get(index as usize).map_or(0, |stop| stop.offset);
             let Some(end) = ends.get(&PartitionName::new(&topic.name, index)).filter(|end| **end > stop.max(0)) else {
                 continue;
@@ -250,8 +252,9 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
     }
 }
 
-/// The topics that the source has copied from here, by their ID here, with the epoch in which it took them over. While
-/// it still copies one, its new records are this cluster's own. `None` if the source does not respond.
+/// The topics that the source has copied from this cluster, keyed by local topic ID, with the epoch in which it took
+/// them over. While the source is still copying a topic, its new records come from this cluster. Returns `None` if the
+/// source does not respond.
 async fn reversed_topics(link: &MirrorLink, image: &ClusterImage) -> Option<BTreeMap<u128, LeaderEpoch>> {
     let requested = TakeoverRequest { cluster_id: image.cluster_id.to_string() };
     let Takeover { topics, following, .. } = match link.source.ask(Destination::Any, &requested).await {

@@ -1,7 +1,8 @@
-//! Gives the copies the settings of their topics at the source.
+//! Applies the settings of the source topics to their copies.
 //!
-//! What a topic has from its brokers there is set on the topic here, if this cluster's default differs. Otherwise a
-//! retention that was unlimited would begin to delete with the stop. The copy of an encrypted topic is encrypted.
+//! A setting that a topic inherits from the source's brokers is set explicitly on the copy if this cluster's default
+//! differs. Otherwise, a topic with unlimited retention could start deleting records at the cutover. The copy of an
+//! encrypted topic is also encrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +23,10 @@ use ottla_config::{Honoured, topic_row};
 use ottla_metadata::{ClusterImage, Failback, MirroredTopic, ResourceKind, SettingMap};
 
 const ENCRYPT: &str = "ottla.encrypt";
-/// Starts the notes of the topics that had no `ottla.delay.target` at their failback, unlike the source's.
+/// The note prefix for topics that had no `ottla.delay.target` at their failback, although the source topic had one.
 const ENDED: &str = "Ended ";
 
-/// Changes the settings of the copies that differ.
+/// Updates the settings of the copies that differ from the source.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
     let image = link.parts.metadata.image();
     let mut notices = Notices::of(Area::Settings);
@@ -41,10 +42,10 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     }
     for (name, wanted) in all_wanted {
         let mut has = (*image.settings.of(ResourceKind::Topic, name)).clone();
-        // A target outside the mirror was never copied in either direction.
+        // A delay target outside the mirror was never copied in either direction.
         let has_own_route = delay_target(&has).is_some_and(|target| !is_of_mirror(link, target));
         has.retain(|key, _| match key.as_str() {
-            // A pause from before a switchover must not outlast the switch back.
+            // A delivery pause from before a switchover must not remain after switching back.
             DELAY_PAUSED => is_failing_back(&image, name),
             _ if may_be_own(link, key, has_own_route) => wanted.iter().any(|it| it.contains_key(key)),
             _ => is_copied(link, key),
@@ -87,7 +88,7 @@ fn is_failing_back(image: &ClusterImage, topic: &str) -> bool {
     image.topics.by_name(topic).is_some_and(|topic| Failback::running(image, topic).is_some())
 }
 
-/// The settings that the copies of these topics shall have.
+/// The desired settings for the copies of these topics.
 pub async fn wanted<'a>(
     link: &MirrorLink,
     topics: impl Iterator<Item = &'a str>,
@@ -118,7 +119,7 @@ pub async fn wanted<'a>(
         let described = described.map_err(|why: ottla_client::Refusal| why.to_string());
         let wanted = described.map(|described| {
             let (mut wanted, mut left_out) = translate(&defaults, described, |key| is_copied(link, key));
-            // Users of the source must not get to write to a topic that belongs to this cluster.
+            // Users of the source must not be able to write to a topic that belongs to this cluster.
             if delay_target(&wanted).is_some_and(|target| !is_of_mirror(link, target)) {
                 left_out.extend(wanted.remove_entry(DELAY_TARGET).map(|(key, _)| key));
             }
@@ -153,12 +154,13 @@ pub async fn alter(
     if changes.is_empty() { Ok(()) } else { Ok(local.alter_configs(&of, &changes, false).await?) }
 }
 
-/// The topics that the source encrypts. Their settings do not say so if a broker's default does it in version 0.1.
+/// The topics that the source encrypts. In version 0.1, a topic's settings do not show encryption that a broker default
+/// enables.
 async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientError> {
     if !is_copied(link, ENCRYPT) {
         return Ok(BTreeSet::new());
     }
-    // One broker is asked first, so that a Kafka cluster is not connected to as a whole.
+    // Query one broker first, to avoid connecting to every broker of a Kafka cluster.
     match link.source.ask(Destination::Any, &KeysRequest {}).await {
         Err(error) if error.lacks_facts() || !is_retriable(error.code()) => return Ok(BTreeSet::new()),
         response => response?,
@@ -187,7 +189,7 @@ fn is_copied(link: &MirrorLink, key: &str) -> bool {
     link.settings.properties.has(key) && (!is_of_the_source(key) || is_for_this_tier)
 }
 
-/// The settings for the copy of a topic, and the keys of those that the topic sets and the copy does not get.
+/// Returns the settings for the copy of a topic, and the keys that are set on the source topic but not copied.
 fn translate(
     defaults: &BTreeMap<String, Option<String>>,
     described: Vec<ConfigDescription>,

@@ -1,4 +1,4 @@
-//! Follows the topics of the source: creates the copies of new ones, adds partitions, and fails those that are gone.
+//! Follows the source's topics: creates copies of new topics, adds partitions, and fails the copies of deleted topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,9 +20,9 @@ use ottla_metadata::{
     brokers_for_copies,
 };
 
-/// About the partitions that one change of the metadata creates.
+/// The approximate maximum number of partitions that one metadata change creates.
 const PARTITIONS_AT_ONCE: usize = 2000;
-/// Finding hidden topics lists every replica of the source.
+/// How often to look for hidden topics. Each search lists every replica of the source.
 const HIDDEN_INTERVAL: Duration = Duration::from_secs(300);
 
 const EXCLUDE: &str = "use --alter to add it to topics.exclude";
@@ -32,12 +32,12 @@ const REPLACED: &str = "The topic was deleted and recreated at the source. Use -
                         old topic. To mirror the new topic instead, delete the copy.";
 const UNCONFIRMED: &str = "one source broker reports the topic as deleted, but the others have not confirmed this";
 
-/// What the last round has seen.
+/// The state that topic discovery keeps from the previous round.
 #[derive(Default)]
 pub struct TopicAdopter {
-    /// The topics that the source lacked. One broker that lags behind proves nothing.
+    /// The topics that were missing at the source. A single report proves nothing, because that broker may be lagging.
     missing: BTreeSet<String>,
-    /// The topics that the source stores and hides from the login, and when it was asked for them.
+    /// The topics that the source stores but hides from the mirror's principal, and when they were last queried.
     hidden: Option<(Vec<String>, Instant)>,
 }
 
@@ -52,7 +52,7 @@ impl TopicAdopter {
         let mut notices = Notices::of(Area::Topics);
         let grown = MirroredTopic::existing(&image, &link.name).filter_map(|(topic, note)| {
             let original = view.original(&topic.name, &note).ok().filter(|_| note.is_closed())?;
-            // Its partitions have to be those that the source took over.
+            // During a failback, the topic must keep exactly the partitions that the source took over.
             let original = Some(original).filter(|_| ottla_metadata::Failback::running(&image, topic).is_none())?;
             let told = || SourceTopic { id: note.source_id, ..told(link, &topic.name, original, BTreeMap::new()) };
             (original.partitions.len() > topic.partitions.len()).then(told)
@@ -101,12 +101,13 @@ impl TopicAdopter {
         notices.publish(link)
     }
 
-    /// Has the next round look for hidden topics.
+    /// Makes the next round search for hidden topics again.
     pub fn forget_hidden(&mut self) {
         self.hidden.take_if(|(names, _)| names.is_empty());
     }
 
-    /// The chosen topics without a copy that the source hides. Only a login with Describe on the cluster can find any.
+    /// The selected topics that have no copy and that the source hides. They can be found only if the mirror's
+    /// principal has Describe permission on the cluster.
     async fn hidden(
         &mut self,
         link: &MirrorLink,
@@ -131,7 +132,7 @@ impl TopicAdopter {
         self.hidden.insert((denied, stored.1)).0.iter().collect()
     }
 
-    /// Fails the topics that the source no longer has, and ends that failure for one that it has after all.
+    /// Fails the topics that the source no longer has, and clears that failure if a topic turns out to exist after all.
     async fn note_deletions(
         &mut self,
         link: &MirrorLink,
@@ -140,7 +141,7 @@ impl TopicAdopter {
         notices: &mut Notices,
     ) -> Result<(), String> {
         let closed: Vec<_> = MirroredTopic::existing(image, &link.name).filter(|(_, note)| note.is_closed()).collect();
-        // A list of all topics also lacks those that the login may not describe.
+        // A listing of all topics also omits those that the mirror's principal may not describe.
         let names: Vec<&str> =
             closed.iter().map(|(it, _)| &*it.name).filter(|it| !view.topics.contains_key(*it)).collect();
         let named = match names.is_empty() {
@@ -158,7 +159,7 @@ impl TopicAdopter {
         let unconfirmed = unconfirmed_deletions(link, view, gone).await;
         for (topic, note) in &closed {
             let why = match view_of(&topic.name).original(&topic.name, note) {
-                // Without an ID, a topic that is back after its deletion is another one.
+                // Without a topic ID, a topic that reappears after its deletion is treated as a different topic.
                 Ok(_) if note.source_id == 0 && note.is_orphan() => Some(REPLACED),
                 Ok(_) => None,
                 Err(ErrorCode::InconsistentTopicId) => Some(REPLACED),
@@ -212,7 +213,8 @@ async fn unconfirmed_deletions<'a>(
     missing.into_keys().collect()
 }
 
-/// The topics of the source that are to be copied, and have no copy yet. Every other chosen one must have a whole copy.
+/// The source topics that should be copied and have no copy yet. Reports any other selected topic that lacks a complete
+/// copy.
 fn new_topics<'a>(
     link: &MirrorLink,
     image: &ClusterImage,
@@ -281,7 +283,7 @@ fn new_topics<'a>(
     new
 }
 
-/// The replicas that the copy of a topic should have. A source without disks reports one.
+/// The replication factor for the copy of a topic. A diskless source reports a single replica.
 fn factor(link: &MirrorLink, topic: &ViewedTopic) -> usize {
     let default = usize::try_from(link.parts.config.load().broker().default_replication_factor).unwrap_or(1);
     link.settings.replication_factor.unwrap_or(topic.factor.max(default))

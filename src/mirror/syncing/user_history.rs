@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use ottla_admin::standby::UserCredential;
 
-/// Starts the notes of [`SeenSalts`].
+/// The note prefix for [`SeenSalts`].
 pub const SALTS: &str = "Salts ";
-/// Starts the notes of the source's credentials that this cluster had replaced before its failback.
+/// The note prefix for source credentials that this cluster had replaced before its failback.
 pub const OUTDATED: &str = "Outdated ";
-/// Stands for a salt that was not recorded.
+/// The placeholder for a salt that was not recorded.
 const UNKNOWN: &str = "?";
 
-/// A credential as each cluster had it, when the mirror last found no revocation.
+/// The salts of a credential in both clusters, as of the last time that the mirror found no revocation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SeenSalts {
     source: String,
@@ -28,7 +28,7 @@ pub enum UserRevocation {
 }
 
 impl SeenSalts {
-    /// `None` is a credential that is not known.
+    /// Records the salts of both credentials. `None` means that a credential is unknown.
     pub fn of(source: Option<&UserCredential>, own: Option<&UserCredential>) -> SeenSalts {
         SeenSalts { source: salt_text(source), own: salt_text(own) }
     }
@@ -72,7 +72,7 @@ impl SeenSalts {
     }
 }
 
-/// The note which says that the source's credential for `user` must not be copied. `None` stands for any credential.
+/// The note that records that the source's credential for `user` must not be copied. `None` stands for any credential.
 pub fn outdated_note(user: &str, source: Option<&UserCredential>) -> String {
     format!("{OUTDATED}{} {user}", salt_text(source))
 }

@@ -1,6 +1,6 @@
-//! Copies the SCRAM users of a source that is Ottla.
+//! Copies the source's SCRAM users, if the source runs Ottla.
 //!
-//! Invariants: as with ACLs, the mirror changes and deletes only what it has made. Any other credential that the source
+//! Invariants: as with ACLs, the mirror changes and deletes only what it created. Any other credential that the source
 //! has deleted or replaced blocks the cutover.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,14 +19,14 @@ use ottla_client::Destination;
 use ottla_client::migration::NameChoice;
 use ottla_metadata::{MirrorEdit, credentials_of, edit_mirror};
 
-/// The credentials that one change of the metadata stores or deletes.
+/// The maximum number of credentials that one metadata change stores or deletes.
 const USERS_AT_ONCE: usize = 1000;
 const DENIAL_PAUSE: Duration = Duration::from_secs(300);
 const EXCLUDE: &str = "use --alter to add the user to users.exclude";
 const DENIED: &str = "SCRAM credentials are not copied. To copy them, the source must have an authorizer, and the \
                       mirror's principal must have the ClusterAction permission on the source cluster";
 
-/// Credentials by their notes.
+/// Credentials, keyed by the note that identifies each one.
 type CredentialMap = BTreeMap<String, UserCredential>;
 
 /// The source's response to a request for its credentials.
@@ -37,7 +37,7 @@ pub enum SourceUsers {
     Denied,
 }
 
-/// Remembers a denial: the source audits each one.
+/// Copies SCRAM users. Backs off after a denied request, because the source audits each denial.
 #[derive(Default)]
 pub struct UserCopier {
     denied_at: Option<Instant>,
@@ -60,7 +60,7 @@ impl SourceUsers {
 }
 
 impl UserCopier {
-    /// The last round before a cutover always requests the credentials.
+    /// Copies the users. The last round before a cutover always requests the credentials, even after a recent denial.
     pub async fn copy(&mut self, link: &MirrorLink, is_last: bool) -> Result<(), MirrorNotice> {
         if !is_last && self.denied_at.is_some_and(|at| link.env().now() < at + DENIAL_PAUSE) {
             return Ok(());

@@ -7,7 +7,7 @@ use crate::health::finding::counted;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{ClusterImage, PartitionRegistration};
 
-/// Partitions without a leader that `/health/ready` names; the others are counted.
+/// The maximum number of leaderless partitions that `/health/ready` lists by name. The rest are only counted.
 const NAMED_MAX: usize = 10;
 
 /// A partition without a leader.
@@ -25,7 +25,7 @@ pub fn offline_partitions(image: &ClusterImage) -> impl Iterator<Item = OfflineP
     })
 }
 
-/// The number of replicas that are not in sync, of partitions that `node` leads, by their broker.
+/// The number of out-of-sync replicas per broker, in the partitions that `node` leads.
 pub fn out_of_sync(image: &ClusterImage, node: BrokerId) -> BTreeMap<BrokerId, usize> {
     let mut missing = BTreeMap::new();
     let partitions = image.topics.iter().flat_map(|topic| &topic.partitions);

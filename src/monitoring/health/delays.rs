@@ -1,4 +1,4 @@
-//! The condition of delay topics that cannot deliver.
+//! The health condition for delay topics that cannot deliver their records.
 
 use crate::health::finding::{HealthFinding, counted};
 use ottla_api::{Services, delayed_partitions};

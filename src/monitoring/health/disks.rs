@@ -1,4 +1,4 @@
-//! The conditions of this node's disks, and of its process.
+//! The health conditions of this node's disks and process.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use ottla_base::log_queue::log_output_figures;
 use ottla_metrics::Condition;
 use ottla_partitions::{DamagedReplica, DirectoryFault, DiskCare, DiskReport, describe_offsets};
 
-/// Partitions that are named; the others are counted.
+/// The maximum number of partitions listed by name. The rest are only counted.
 const NAMED_MAX: usize = 10;
-/// How long a panic shows.
+/// How long a panic is reported as a health condition.
 const PANIC_SHOWN: Duration = Duration::from_secs(600);
 
 pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
@@ -62,7 +62,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
     found
 }
 
-/// The reason not to stop this node that the ISRs do not show.
+/// A reason not to stop this node that is not visible in the ISRs: it is the source of a repair.
 pub(super) fn objection(services: &Services) -> Option<String> {
     let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
     is_needed.then(|| "another broker is repairing damaged records, and this node may have the last good copy".into())

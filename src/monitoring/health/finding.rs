@@ -1,4 +1,4 @@
-//! A condition that holds now, with its details. Pure.
+//! An active health condition, with its details. Pure.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use ottla_metrics::Condition;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HealthFinding {
     pub condition: &'static Condition,
-    /// May hold what another node or a user has said.
+    /// May contain text that comes from another node or from a user.
     pub details: String,
 }
 
@@ -18,7 +18,7 @@ impl fmt::Display for HealthFinding {
     }
 }
 
-/// `1 replica`, `2 replicas`.
+/// Formats a count with a singular or plural noun: `1 replica`, `2 replicas`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

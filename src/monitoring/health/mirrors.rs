@@ -1,4 +1,4 @@
-//! The conditions of mirrors: late records, failed partitions, and a source that cannot be read.
+//! The health conditions of mirrors: late records, failed partitions, and an unreadable source.
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -9,19 +9,19 @@ use ottla_admin::mirrors::{MirrorDetails, MirrorProgress, MirrorState, MirroredP
 use ottla_api::Services;
 use ottla_metrics::{Condition, MIRROR_INCOMPLETE};
 
-/// A report walks all mirrored partitions, so its findings are kept for this many times as long as it took.
+/// A report scans all mirrored partitions, so its findings are cached for this multiple of the time it took.
 const KEPT_FACTOR: u32 = 100;
-/// A line names so many partitions, and counts more.
+/// The maximum number of partitions that a line lists by name. The rest are only counted.
 const NAMED_MAX: usize = 3;
-/// A change of leaders at the source makes fetches fail for less.
+/// A leader change on the source cluster makes fetches fail for less time than this.
 const UNFETCHED_MS_MAX: u64 = 10_000;
 
-/// The last findings, and until when they count.
+/// The cached findings and their expiry time.
 #[derive(Default)]
 pub struct MirrorHealth(Mutex<(Option<Instant>, Vec<HealthFinding>)>);
 
 impl MirrorHealth {
-    /// At most one for each condition and mirror.
+    /// Returns at most one finding per condition and mirror.
     pub fn findings(&self, services: &Services) -> Vec<HealthFinding> {
         let mut kept = self.0.lock();
         let began = services.env.now();
@@ -48,14 +48,16 @@ fn of_mirror(mirror: &MirrorDetails) -> Vec<HealthFinding> {
     all.into_iter().filter_map(finding).collect()
 }
 
-/// A source may go once its topics are stopped or paused.
+/// The error from the source cluster, if any. The source may be shut down once the mirror's topics are stopped or
+/// paused.
 fn source_error(mirror: &MirrorDetails) -> Option<String> {
     let error = mirror.sync.as_ref()?.notices.iter().find(|notice| notice.is_error && notice.area == "source")?;
     let is_needed = mirror.topics.iter().any(|topic| is_fetched(topic.state));
     is_needed.then(|| error.text.clone())
 }
 
-/// Names no topic or group, because the viewer may not be allowed to describe them.
+/// Summarizes what was not copied. Does not name topics or groups, because the viewer may not have permission to
+/// describe them.
 fn incomplete(mirror: &MirrorDetails) -> Option<String> {
     let is_active = !mirror.started.is_empty() || mirror.topics.iter().any(|topic| topic.state != MirrorState::Stopped);
     let lacking = mirror.sync.as_ref()?.notices.iter().filter(|it| it.is_incomplete && it.area != "source");

@@ -1,8 +1,10 @@
-//! The health of this node and its cluster: the conditions that hold, whether the node has caught up since its start,
-//! and whether it may be stopped.
+//! The health of this node and its cluster: the active conditions, whether the node has caught up since startup, and
+//! whether it is safe to stop.
 //!
-//! One task asks the leader of the quorum every second and writes the log. Invariants: only `may_stop` waits for
-//! another node. A node that has caught up stays so. What is not known is a reason not to stop.
+//! One task queries the quorum leader every second and logs the conditions.
+//!
+//! Invariants: only `may_stop` waits for another node. Once a node has caught up, it stays caught up. An unknown state
+//! is a reason not to stop.
 
 pub mod cluster;
 mod delays;
@@ -37,12 +39,13 @@ use ottla_broker::deadlines::millis;
 use ottla_metadata::{ClusterImage, ImageIndex, MetadataRecord, QuorumRequest, QuorumState, Unreached};
 use ottla_metrics::Condition;
 
-/// The pause between two looks; the shorter one during an election, and while a node that has just started catches up.
+/// The interval between health checks. The shorter one applies during an election, and while a node that has just
+/// started is catching up.
 const PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
 const JUST_STARTED: Duration = Duration::from_secs(10);
 
-/// How often `may_stop` looks whether the voters have answered anew.
+/// How often `may_stop` checks whether the voters have responded again.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 
 const NO_CONTROLLER: &str = "no active controller is responding, so the cluster state is unknown";
@@ -56,28 +59,28 @@ pub struct Health {
     mirrors: MirrorHealth,
     tier: TierHealth,
     survey: Mutex<Arc<ReplicaSurvey>>,
-    /// With the image and the `min.insync.replicas` that it was made of.
+    /// The cached cluster survey, with the image index and the `min.insync.replicas` that it was computed from.
     cluster_survey: Mutex<((ImageIndex, i32), ClusterSurvey)>,
     last: Mutex<Arc<HealthLook>>,
-    /// Those of the last view, also when the quorum is lost.
+    /// The voters of the most recent quorum view. They are kept when the quorum is lost.
     voters: Mutex<Vec<i32>>,
     has_caught_up: AtomicBool,
-    /// The quorum has had a voter with this node's id since its start: between its removal and the addition of this
-    /// node, nothing else tells that one is to come.
+    /// Whether the quorum has had a voter with this node's id since startup. Between that voter's removal and the
+    /// addition of this node, nothing else shows that this node is expected to become a voter.
     has_been_voter: AtomicBool,
     /// A description of each hanging transaction in the partitions that this broker leads.
     pub(crate) hanging_transactions: Mutex<Vec<String>>,
 }
 
-/// What the task saw last.
+/// The result of the latest health check.
 #[derive(Default)]
 struct HealthLook {
-    /// False until the first request to the quorum has ended.
+    /// False until the first request to the quorum has finished.
     is_checked: bool,
-    /// `None` without a leader that most voters answer.
+    /// `None` if there is no leader that a majority of voters responds to.
     view: Option<QuorumView>,
     findings: Vec<HealthFinding>,
-    /// Committed records that the replicas outside the ISR lack.
+    /// The number of committed records that the replicas outside the ISR are missing.
     records_behind: i64,
 }
 
@@ -104,7 +107,7 @@ impl Health {
         }
     }
 
-    /// Every condition that holds.
+    /// All active health conditions.
     pub fn findings(&self) -> Vec<HealthFinding> {
         let image = self.services.metadata.image();
         let last = self.last.lock().clone();
@@ -130,22 +133,22 @@ impl Health {
         found
     }
 
-    /// The same, one per line.
+    /// The active health conditions as text, one per line.
     pub fn conditions(&self) -> String {
         self.findings().iter().map(|finding| format!("{finding}\n")).collect()
     }
 
-    /// The conditions, then fenced brokers and partitions in trouble, one per line.
+    /// The active conditions, followed by fenced brokers and unhealthy partitions, one per line.
     pub fn problems(&self) -> String {
         self.conditions() + &self.survey(&self.services.metadata.image()).cluster_problems
     }
 
-    /// Committed records that this node's replicas outside the ISR lack.
+    /// The number of committed records that this node's replicas outside the ISR are missing.
     pub fn records_behind(&self) -> i64 {
         self.last.lock().records_behind
     }
 
-    /// Why this node has not caught up since its start; `None` once it has.
+    /// Why this node has not caught up since startup; `None` once it has.
     pub fn not_caught_up(&self) -> Option<&'static str> {
         if self.has_caught_up.load(Ordering::Relaxed) {
             return None;
@@ -158,7 +161,7 @@ impl Health {
         }
         let config = services.config.load();
         let image = services.metadata.image();
-        // Before its new registration, the ISRs in the image are those of its last run.
+        // Until the broker has registered again, the ISRs in the image are those of its previous run.
         let own = image.brokers.by_id(services.node).filter(|own| own.incarnation == services.metadata.incarnation());
         if config.has_role("broker") && own.is_none_or(|own| own.fenced) {
             return Some("the controller has not unfenced this broker yet");
@@ -172,12 +175,13 @@ impl Health {
         behind
     }
 
-    /// What a stop costs whenever it is made; or the reasons not to stop now. A voter counts only if it answers after
-    /// this call began: the node that was stopped a moment ago must not.
+    /// Checks whether this node can be stopped safely. `Ok` lists the unavoidable effects of a stop, and `Err` the
+    /// reasons not to stop now. A voter counts only if it responds after this call began, so that a node that was
+    /// stopped a moment ago does not count.
     pub async fn may_stop(&self) -> Result<Vec<String>, Vec<String>> {
         let env = &self.services.env;
         let silence = self.silence();
-        // Four heartbeats of the quorum, and one pull of a broker outside it.
+        // Allow for four quorum heartbeats, and one metadata fetch by a broker outside the quorum.
         let deadline = env.now() + silence * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
         let unknown = || vec![NO_CONTROLLER.to_owned()];
         let state = self.inquiry.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
@@ -197,12 +201,13 @@ impl Health {
         }
     }
 
-    /// As [`Health::may_stop`], by what was seen last.
+    /// Like [`Health::may_stop`], but based on the latest health check.
     pub fn seemed_free_to_stop(&self) -> bool {
         self.last_verdict_on_stop().is_ok()
     }
 
-    /// The same, with the costs or the reasons. There is no reason while the quorum has not been checked.
+    /// The unavoidable effects of stopping this node, or the reasons not to, based on the latest health check. The list
+    /// of reasons is empty until the quorum has been checked.
     pub(crate) fn last_verdict_on_stop(&self) -> Result<Vec<String>, Vec<String>> {
         let last = self.last.lock().clone();
         if !last.is_checked {
@@ -211,12 +216,12 @@ impl Health {
         self.judge_stop(last.view.as_ref().ok_or_else(|| vec![NO_CONTROLLER.to_owned()])?)
     }
 
-    /// The quorum as it was seen last; `None` without a leader that most voters answer.
+    /// The quorum's state at the latest check; `None` if there is no leader that a majority of voters responds to.
     pub(crate) fn quorum_diagnostics(&self) -> Option<QuorumDiagnostics> {
         self.last.lock().view.as_ref().map(QuorumView::facts)
     }
 
-    /// The voters that were silent or lagging when the quorum was seen last.
+    /// The voters that were unresponsive or lagging at the latest check.
     pub(crate) fn unhealthy_voters(&self) -> UnhealthyVoters {
         self.last.lock().view.as_ref().map(QuorumView::unhealthy_voters).unwrap_or_default()
     }
@@ -226,7 +231,7 @@ impl Health {
         self.voters.lock().clone()
     }
 
-    /// All brokers and partitions of the current image. It is surveyed once, when it is first asked about.
+    /// A summary of all brokers and partitions in the current image. It is computed once per image, on first use.
     pub(crate) fn cluster_survey(&self) -> ClusterSurvey {
         let config = self.services.config.load();
         let mut kept = self.cluster_survey.lock();
@@ -262,7 +267,7 @@ impl Health {
         }
     }
 
-    /// Looks and logs; never returns. `looked` is called after each look.
+    /// Runs health checks and logs their results; never returns. `looked` is called after each check.
     pub async fn watch(&self, looked: impl Fn()) {
         let services = &self.services;
         let mut conditions = ConditionLog::default();
@@ -294,7 +299,8 @@ impl Health {
         }
     }
 
-    /// Asks the leader; and every controller, if there is no leader or a voter is silent: their failures say why.
+    /// Queries the quorum leader. If there is no leader or a voter is unresponsive, also queries every controller,
+    /// because their errors show the cause.
     async fn query_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
         let silence = self.silence();
         let earlier = self.last.lock().view.as_ref().map(|view| view.state.high_watermark);
@@ -335,7 +341,8 @@ impl Health {
         survey.clone()
     }
 
-    /// Replicas outside the ISR, without those of a data directory that is offline: they cannot catch up.
+    /// The number of replicas outside the ISR. Replicas in an offline data directory are excluded, because they cannot
+    /// catch up.
     fn replicas_behind(&self, image: &ClusterImage) -> usize {
         let partitions = &self.services.partitions;
         let survey = self.survey(image);
@@ -354,7 +361,7 @@ impl Health {
         OwnIdentity { node: self.services.node, directory: self.services.metadata.voter_directory() }
     }
 
-    /// How long a voter may be silent.
+    /// How long a voter may go without responding.
     fn silence(&self) -> Duration {
         millis(self.services.config.load().broker().controller_quorum_fetch_timeout_ms.max(500))
     }

@@ -1,4 +1,4 @@
-//! What the leader's description of the quorum means for this node. Pure.
+//! Evaluates this node's health from the leader's description of the quorum. Pure.
 //!
 //! Invariant: times are compared on the leader's clock only.
 
@@ -8,30 +8,30 @@ use ottla_base::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
 use ottla_metadata::{ClusterImage, QuorumReplica, QuorumState};
 use ottla_metrics::Condition;
 
-/// A broker outside the quorum asks for metadata at least this often.
+/// A broker outside the quorum fetches metadata at least this often.
 pub const PULL_INTERVAL_MS: i64 = 1000;
 
-/// This node, as the quorum knows it.
+/// This node's identity in the quorum.
 #[derive(Clone, Copy)]
 pub struct OwnIdentity {
     pub node: BrokerId,
-    /// `None` on a node that is no controller.
+    /// `None` if this node is not a controller.
     pub directory: Option<KafkaUuid>,
 }
 
-/// A description of the quorum, and what is demanded of a voter in it.
+/// A description of the quorum, and the thresholds that a healthy voter must meet.
 #[derive(Clone)]
 pub struct QuorumView {
     pub state: QuorumState,
-    /// A voter answers if the leader has heard of it since then.
+    /// A voter counts as responsive if the leader has heard from it since this time.
     pub heard_since_ms: WallMillis,
-    /// The same for a node outside the quorum.
+    /// A node outside the quorum counts as responsive if it has fetched metadata since this time.
     pub pulled_since_ms: WallMillis,
-    /// A voter lags if its log ends before this: the high watermark of an earlier description.
+    /// A voter is lagging if its log ends before this offset, which is the high watermark of an earlier description.
     pub committed: Offset,
 }
 
-/// The voters that weaken the quorum.
+/// The voters that are unresponsive or lagging.
 #[derive(Default)]
 pub struct UnhealthyVoters {
     pub silent: Vec<BrokerId>,
@@ -40,30 +40,30 @@ pub struct UnhealthyVoters {
 
 impl OwnIdentity {
     fn is(self, voter: &QuorumReplica) -> bool {
-        // Voters that are a setting have no directory on either side.
+        // Static voters, which come from the configuration, have no directory id on either side.
         voter.id == self.node && self.directory == Some(voter.directory)
     }
 }
 
 impl QuorumView {
-    /// A view in which a voter may be silent for `silence_ms`.
+    /// Creates a view in which a voter may go `silence_ms` without responding.
     pub fn new(state: QuorumState, silence_ms: i64, committed: Offset) -> QuorumView {
         let view = QuorumView { state, heard_since_ms: 0, pulled_since_ms: 0, committed };
         let heard_since_ms = view.now_ms().saturating_sub(silence_ms).max(0);
         QuorumView { heard_since_ms, pulled_since_ms: heard_since_ms - PULL_INTERVAL_MS, ..view }
     }
 
-    /// When the leader described the quorum: it has just heard of itself.
+    /// The time at which the leader described the quorum. The leader's own fetch time is always current.
     pub fn now_ms(&self) -> WallMillis {
         self.state.voters.iter().map(|voter| voter.fetched_ms).max().unwrap_or(0)
     }
 
-    /// True if most voters answer the leader. A leader without them decides nothing.
+    /// True if a majority of voters responds to the leader. Without a majority, the leader cannot commit anything.
     pub fn has_majority(&self) -> bool {
         self.state.voters.iter().filter(|voter| self.answers(voter)).count() >= self.majority()
     }
 
-    /// True if every voter answers.
+    /// True if every voter is responding.
     pub fn is_complete(&self) -> bool {
         self.state.voters.iter().all(|voter| self.answers(voter))
     }
@@ -87,7 +87,7 @@ impl QuorumView {
         QuorumDiagnostics { leader: leader.0, epoch: *leader_epoch, high_watermark: *high_watermark, members }
     }
 
-    /// What is wrong with the voters.
+    /// The health conditions that concern the voters.
     pub fn findings(&self, me: OwnIdentity) -> Vec<HealthFinding> {
         let mut found = Vec::new();
         if me.directory.is_some() && self.own_voter(me).is_none() {
@@ -135,8 +135,8 @@ impl QuorumView {
         }
     }
 
-    /// Why the voter of this node has not caught up. A controller that is no voter, never was one and does not join by
-    /// itself has nothing to wait for.
+    /// Why this node's voter has not caught up. A controller that is not a voter, never was one and does not join
+    /// automatically has nothing to wait for.
     pub fn voter_behind(&self, me: OwnIdentity, joins: bool) -> Option<&'static str> {
         me.directory?;
         match self.own_voter(me) {
@@ -145,23 +145,23 @@ impl QuorumView {
         }
     }
 
-    /// True if a voter has this node id, with whichever disk.
+    /// True if a voter has this node id, regardless of its directory id.
     pub fn has_voter(&self, node: BrokerId) -> bool {
         self.state.voters.iter().any(|voter| voter.id == node)
     }
 
-    /// True if the cluster is this node and nothing else.
+    /// True if this is the only node in the cluster.
     pub fn is_alone(&self, me: OwnIdentity, image: &ClusterImage) -> bool {
         self.state.voters.iter().all(|voter| me.is(voter)) && image.brokers.iter().all(|broker| broker.id == me.node)
     }
 
-    /// What speaks against stopping this node, as far as the quorum tells.
+    /// The reasons not to stop this node that follow from the quorum's state.
     pub fn objections(&self, me: OwnIdentity, image: &ClusterImage) -> Vec<String> {
         if self.is_alone(me, image) {
             return Vec::new();
         }
         let mut objections = Vec::new();
-        // A node that is shutting down answers until its last moment.
+        // A node that is shutting down keeps responding until it exits.
         let stays = |id: BrokerId| image.brokers.by_id(id).is_none() || image.brokers.is_active(id);
         let others = self.state.voters.iter().filter(|voter| !me.is(voter));
         let left = others.filter(|voter| self.counts(voter) && stays(voter.id)).count();
@@ -171,7 +171,7 @@ impl QuorumView {
             objections
                 .push(format!("the quorum would be lost: it needs {needed} of {all} voters, and {left} would remain"));
         }
-        // Until it is fenced, a broker that is gone stays in every ISR.
+        // An unavailable broker stays in every ISR until it is fenced.
         let unfenced = image.brokers.iter().filter(|broker| !broker.fenced && broker.id != me.node);
         for broker in unfenced.filter(|broker| self.is_gone(broker.id)) {
             objections.push(format!("broker {} is not responding and is not fenced yet", broker.id));
@@ -179,7 +179,7 @@ impl QuorumView {
         objections
     }
 
-    /// True unless the leader hears of this node, as voter or observer.
+    /// True if the leader has not heard from `node` recently, either as a voter or as an observer.
     fn is_gone(&self, node: BrokerId) -> bool {
         let voters = self.state.voters.iter().map(|voter| (voter.id, self.answers(voter)));
         let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= self.pulled_since_ms));
@@ -207,7 +207,7 @@ impl QuorumView {
     }
 }
 
-/// A voter with what `remove-controller` asks for.
+/// Formats a voter with the ids that `remove-controller` requires.
 fn named(voter: &QuorumReplica) -> String {
     match voter.directory.is_zero() {
         true => format!("voter {}", voter.id),

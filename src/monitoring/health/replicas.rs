@@ -1,26 +1,27 @@
-//! What an image says of the replicas of this node. It takes one walk over all partitions, so it is made once for each
-//! image that is asked about, not for each probe. Pure.
+//! Summarizes this node's replicas from a metadata image. This scans all partitions, so it is computed once per queried
+//! image and not for each probe. Pure.
 
 use crate::health::cluster;
 use crate::health::finding::counted;
 use ottla_base::ids::{BrokerId, TopicIdPartition};
 use ottla_metadata::{ClusterImage, ImageIndex, ResourceKind};
 
-/// Partitions that `/health/may-stop` names; the others are counted.
+/// The maximum number of partitions that `/health/may-stop` lists by name. The rest are only counted.
 const NAMED_MAX: usize = 10;
 
 /// The replicas of one node in one image.
 #[derive(Default)]
 pub struct ReplicaSurvey {
-    /// What it was made of: the image, and the `min.insync.replicas` of topics that have none.
+    /// The inputs of this survey: the image index and the default `min.insync.replicas`.
     pub made_of: (ImageIndex, i32),
     /// Replicas that are not in the ISR of a partition with a leader.
     pub behind: Vec<TopicIdPartition>,
-    /// Those that a reassignment adds. They are not part of `behind`: the partition does not count on them yet.
+    /// Replicas that a reassignment is adding. They are not included in `behind`, because the partition does not depend
+    /// on them yet.
     pub arriving: Vec<TopicIdPartition>,
     /// Partitions that need this node in their ISR, one per line.
     pub objections: Vec<String>,
-    /// Partitions that have too few replicas to do without any of them.
+    /// The number of partitions that have too few replicas to meet `min.insync.replicas` if any one of them stops.
     pub too_few_replicas: usize,
     /// See [`cluster::describe`].
     pub cluster_problems: String,
@@ -43,7 +44,7 @@ impl ReplicaSurvey {
                     list.push(TopicIdPartition { topic: topic.id, partition: index });
                     continue;
                 }
-                // To wait helps only until every other replica is in sync.
+                // Waiting only helps until every other replica is in sync.
                 let others = partition.replicas.len() - 1;
                 let left = partition.isr.len() - 1;
                 survey.too_few_replicas += usize::from(others < min_isr);

@@ -1,4 +1,4 @@
-//! What an image says of all brokers and partitions, for the overview. One walk over all partitions. Pure.
+//! Summarizes all brokers and partitions of a metadata image for the overview, in one scan of all partitions. Pure.
 
 use crate::health::cluster::why_offline;
 use crate::health::replicas::min_isr_of;
@@ -6,7 +6,7 @@ use ottla_admin::nodes::{ClusterSurvey, SurveyedBroker};
 use ottla_base::ids::{BrokerId, internal_topics};
 use ottla_metadata::{ClusterImage, PartitionRegistration};
 
-/// `listener` is the one whose addresses are shown.
+/// Summarizes the cluster. Broker addresses are taken from `listener`.
 pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32) -> ClusterSurvey {
     let mut survey = ClusterSurvey { metadata_offset: image.index.next_offset, ..ClusterSurvey::default() };
     for broker in image.brokers.iter() {
@@ -20,7 +20,7 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
         };
         survey.brokers.insert(broker.id.0, surveyed);
     }
-    // The topics of users are named first.
+    // User topics are listed before internal topics.
     let topics = |internal| image.topics.iter().filter(move |it| internal_topics::is_internal(&it.name) == internal);
     for topic in topics(false).chain(topics(true)) {
         if !internal_topics::is_internal(&topic.name) {
@@ -53,7 +53,7 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
     survey
 }
 
-/// The brokers whose replicas are out of sync. Those that a reassignment adds are not missed yet.
+/// The brokers whose replicas are out of sync, excluding replicas that a reassignment is still adding.
 fn lacking(partition: &PartitionRegistration) -> impl Iterator<Item = i32> {
     let is_missed = |replica: &&BrokerId| !partition.isr.contains(replica) && !partition.adding.contains(replica);
     partition.replicas.iter().filter(is_missed).map(|replica| replica.0)

@@ -1,10 +1,10 @@
-//! The conditions of work that does not complete: stalled background tasks and hanging transactions.
+//! The health conditions for work that does not complete: stalled background tasks and hanging transactions.
 
 use crate::health::finding::{HealthFinding, counted};
 use ottla_base::env::{Env, StalledTask, stalled_tasks};
 use ottla_metrics::{Condition, TASK_STALLED, TRANSACTION_HANGING};
 
-/// How many of each kind are named; the others are counted.
+/// The maximum number of items of each kind that are listed. The rest are only counted.
 const NAMED_MAX: usize = 5;
 
 /// `hanging` has a description of each hanging transaction.
@@ -19,7 +19,7 @@ fn describe(StalledTask { name, stalled_for, error }: &StalledTask) -> String {
     format!("{name} has made no progress for {} s{error}", stalled_for.as_secs())
 }
 
-/// One finding for all, because `ottla status` shows one line of details per condition.
+/// Combines all items into one finding, because `ottla status` shows one line of details per condition.
 fn finding(condition: &'static Condition, all: &[String], noun: &str) -> Option<HealthFinding> {
     let (named, others) = all.split_at(all.len().min(NAMED_MAX));
     let mut details = named.join("; ");

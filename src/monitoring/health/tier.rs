@@ -1,6 +1,6 @@
-//! The conditions of the tier and of jobs.
+//! The health conditions of tiered storage and of jobs.
 //!
-//! Invariant: no line names a topic, since every principal with Describe on the cluster sees it.
+//! Invariant: no message names a topic, because every principal with Describe permission on the cluster can see it.
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -15,18 +15,20 @@ use ottla_metadata::{ClusterImage, awaited_by};
 use ottla_metrics::Condition;
 use ottla_tier_format::{TierFailure, TierWork};
 
-/// A survey walks all hosted partitions, so its finding is kept for this many times as long as it took.
+/// The upload check scans all hosted partitions, so its result is cached for this multiple of the time it took.
 const KEPT_FACTOR: u32 = 100;
-/// Uploads lag after so many of their intervals, and the restore point is old after so many of its own.
+/// The number of upload intervals after which uploads are lagging, and of restore point intervals after which the
+/// restore point is out of date.
 const UPLOAD_INTERVALS_MAX: i64 = 10;
 const RESTORE_INTERVALS_MAX: i64 = 3;
-/// However short an interval is set, a request takes its time.
+/// The minimum lateness threshold: requests take time, however short the configured interval is.
 const LATE_MS_MIN: i64 = 5000;
-/// Work that nobody asks for again never succeeds again: its failure is forgotten after this and two intervals.
+/// An operation that is never requested again never succeeds again, so its failure expires after this time plus two
+/// intervals.
 const FAILURE_KEPT_MS: i64 = 60_000;
 const JOB_OPEN_MS_MAX: i64 = 24 * 3_600_000;
 
-/// The last finding about uploads, and until when it counts.
+/// The cached finding about upload lag, and its expiry time.
 #[derive(Default)]
 pub struct TierHealth(Mutex<(Option<Instant>, Option<String>)>);
 
@@ -127,7 +129,7 @@ fn needs_tier(image: &ClusterImage) -> bool {
     image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered).any(|(_, log)| log.start < log.end)
 }
 
-/// The oldest job, if it is open for too long.
+/// Describes the oldest open job, if it has been open for too long.
 fn open_job(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
     let state = image.orders.open().next().filter(|state| now_ms - state.order.given_ms > JOB_OPEN_MS_MAX)?;
     let (brokers, awaits_tier) = awaited_by(state, image);

@@ -1,4 +1,5 @@
-//! Whether anybody can log in by SCRAM, and whether the users of `--add-scram` have become part of the cluster.
+//! Checks whether any user can authenticate with SCRAM, and whether the users from `--add-scram` were created in the
+//! cluster.
 
 use parking_lot::Mutex;
 
@@ -7,15 +8,17 @@ use ottla_api::Services;
 use ottla_metadata::{ClusterImage, MetadataRecord};
 use ottla_metrics::Condition;
 
-/// The users that the directory of this node was formatted with.
+/// The users that this node's directory was formatted with.
 pub struct FormattedUsers {
     were_given: bool,
-    /// Those not seen in the cluster yet. Only the first start looks for them: later they may have been deleted.
+    /// The users not seen in the cluster yet. They are checked only on the first startup, because they may be deleted
+    /// later.
     awaited: Mutex<Vec<MetadataRecord>>,
 }
 
 impl FormattedUsers {
-    /// `formatted`: the first records of the directory; `is_first_start`: a controller that has no metadata yet.
+    /// `formatted` holds the directory's bootstrap records. `is_first_start` is true for a controller that has no
+    /// metadata yet.
     pub fn new(mut formatted: Vec<MetadataRecord>, is_first_start: bool) -> FormattedUsers {
         formatted.retain(|record| matches!(record, MetadataRecord::ScramCredential { .. }));
         let were_given = !formatted.is_empty();
@@ -23,7 +26,7 @@ impl FormattedUsers {
         FormattedUsers { were_given, awaited: Mutex::new(formatted) }
     }
 
-    /// What keeps users from logging in; nothing while this node has no metadata.
+    /// The conditions that prevent users from authenticating; empty while this node has no metadata.
     pub fn findings(&self, services: &Services, image: &ClusterImage) -> Vec<HealthFinding> {
         if image.cluster_id.is_none() {
             return Vec::new();
@@ -48,7 +51,8 @@ impl FormattedUsers {
         found
     }
 
-    /// A listener that offers other mechanisms, too, may have no need of SCRAM, unless this node was given users.
+    /// Reports a SCRAM listener without users. A listener that also offers other mechanisms may not need SCRAM, unless
+    /// this node was formatted with users.
     fn without_users(&self, services: &Services, image: &ClusterImage, listener: &str) -> Option<HealthFinding> {
         let offered = services.logins.settings.mechanisms(listener)?;
         let names = offered.iter().map(|offered| offered.mechanism.name());

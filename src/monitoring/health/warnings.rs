@@ -1,7 +1,7 @@
-//! When the log speaks of a condition, and of records that are being copied. Time arrives as an argument.
+//! Decides when to log health conditions and replica catch-up progress. The time is passed as an argument.
 //!
-//! Invariant: a condition is warned of once it has lasted longer than a restart takes, then every five minutes; its end
-//! is logged only if it was warned of.
+//! Invariant: a warning is logged once a condition has lasted longer than a restart takes, and then every five minutes.
+//! The end of a condition is logged only if a warning was.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use ottla_metrics::all_conditions;
 const REPEAT_AFTER: Duration = Duration::from_secs(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The conditions that hold, by name: since when, and when they were last warned of.
+/// The active conditions by name, each with its start time and the time of its last warning.
 #[derive(Default)]
 pub struct ConditionLog(BTreeMap<&'static str, (Instant, Option<Instant>)>);
 
 impl ConditionLog {
-    /// Takes what holds now. `session` is `broker.session.timeout.ms`.
+    /// Updates the log with the currently active conditions. `session` is `broker.session.timeout.ms`.
     pub fn note(&mut self, found: &[HealthFinding], now: Instant, session: Duration) {
         for condition in all_conditions() {
             let mut lines = found.iter().filter(|finding| finding.condition.name == condition.name).peekable();
@@ -42,20 +42,20 @@ impl ConditionLog {
     }
 }
 
-/// How far replicas outside the ISR are.
+/// The catch-up progress of the replicas outside the ISR.
 #[derive(Clone, Copy, Default)]
 pub struct CopyProgress {
     pub replicas: usize,
-    /// Committed records that they lack, as far as their leaders have told.
+    /// The number of committed records that the replicas are missing, as reported by their leaders.
     pub records_left: i64,
-    /// Bytes fetched from leaders since the start.
+    /// Bytes fetched from leaders since startup.
     pub bytes_in: u64,
 }
 
-/// Logs the progress of a node that copies its data.
+/// Logs the progress of a node that is copying its data from the leaders.
 #[derive(Default)]
 pub struct CopyLog {
-    /// Bytes fetched when no replica was last behind.
+    /// The total bytes fetched at the last time when no replica was behind.
     bytes_before: u64,
     /// When the first line of this copy was written.
     began: Option<Instant>,

@@ -1,4 +1,4 @@
-//! Clients that hold memory which others wait for.
+//! Tests of clients that hold memory that other requests are waiting for.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Checks that the bucket can serve what a restore point names: every pack exists, and every key opens a run.
+//! Checks that the bucket can serve everything that a restore point references: every pack exists, and every key can
+//! decrypt a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::{PackId, Run, indexes_of};
 use ottla_tier_format::{IndexReader, IndexedLog, Packs, TierError};
 
-/// What the runs seen so far need.
+/// The objects and keys needed by the runs seen so far.
 #[derive(Default)]
 struct NeededObjects<'a> {
     stored: BTreeSet<PackId>,

@@ -1,8 +1,8 @@
-//! The metadata of a restored cluster.
+//! Computes the metadata of a restored cluster.
 //!
-//! Invariants: it follows from the restore point and the plan alone, so every node finds the same. Epochs, offsets and
-//! producer ids continue as after `ottla recover`, far above what the lost cluster can have used. Every replica may
-//! lead, since all are loaded alike. Pure.
+//! Invariants: the result depends only on the restore point and the plan, so every node computes the same metadata.
+//! Epochs, offsets and producer IDs continue as after `ottla recover`, far above any that the lost cluster can have
+//! used. Every replica may become leader, since all are loaded identically. Pure.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use ottla_metadata::{
     directory, later_records, replay_records,
 };
 
-/// The image with which the cluster starts again. `kraft_version` fits the settings of its controllers.
+/// Returns the image with which the cluster restarts. `kraft_version` matches the configuration of its controllers.
 pub(super) fn restored_image(
     before: &ClusterImage,
     plan: &RestorePlan,
@@ -28,7 +28,7 @@ pub(super) fn restored_image(
     for record in before.records() {
         records.push(match record {
             MetadataRecord::ControllerClaim { .. } | MetadataRecord::RegisterBroker(_) => continue,
-            // The default of a broker that is gone may be the longest.
+            // The default retention of a broker that no longer exists may be the longest.
             retention if StateKind::of_record(&retention) == StateKind::TieredRetention => retention,
             MetadataRecord::Config { kind, name, key, .. } if is_left_behind(kind, &name, &key, plan) => continue,
             MetadataRecord::Partition { topic, index, registration } => {
@@ -49,7 +49,7 @@ pub(super) fn restored_image(
     }
     let brokers = plan.brokers.iter().zip(before.index.next_offset..);
     records.extend(brokers.map(|(id, epoch)| {
-        // Without a level and capabilities, a node that starts late would count as version 0.1 until then.
+        // Without a level and capabilities, a node that starts late would be treated as version 0.1 until it starts.
         let model = before.brokers.by_id(*id).or(before.brokers.iter().next());
         let features = model.map(|broker| broker.features.clone()).unwrap_or_default();
         MetadataRecord::RegisterBroker(Broker { epoch, features, ..Broker::plain(id.0) })
@@ -64,7 +64,7 @@ pub(super) fn restored_image(
     let now_ms = plan.begun_ms;
     let recovery = Recovery { node, directories: Vec::new(), kraft_version, is_alone: false, id, now_ms };
     let recovered = recovery.image(&ClusterImage { index: before.index, ..placed })?;
-    // The command has claimed the bucket, and the cluster begins a history of its own there.
+    // The command has claimed the bucket, and the cluster starts its own history there.
     let mut claim = TierStanding::Owner.records(&recovered);
     claim.push(TierNote::FirstGeneration.record(Some(plan.owner.generation)));
     claim.push(MetadataRecord::Tier(TierRecord::Owner(plan.owner)));
@@ -76,12 +76,12 @@ pub(super) fn old_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
     image.brokers.iter().map(|broker| broker.id).collect()
 }
 
-/// What the bucket has of a partition.
+/// Returns a partition's log in the bucket, if there is one.
 pub(super) fn in_bucket(image: &ClusterImage, id: TopicIdPartition) -> Option<(RemoteKind, &RemoteLog)> {
     [RemoteKind::Tiered, RemoteKind::Copy].into_iter().find_map(|kind| Some((kind, image.tier.log((kind, id))?)))
 }
 
-/// True for a setting that is about old brokers, their directories, or moves between them.
+/// True for a setting that refers to old brokers, their directories, or moves between them.
 fn is_left_behind(kind: ResourceKind, name: &str, key: &str, plan: &RestorePlan) -> bool {
     let is_gone = name.parse().is_ok_and(|id| !plan.nodes.contains(&BrokerId(id)));
     let is_of_brokers = is_gone || name.starts_with("balancer") || [CORDONED_DIRS, DRAIN_BROKERS].contains(&key);

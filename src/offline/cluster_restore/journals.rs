@@ -1,8 +1,8 @@
-//! The records that make the journals of the coordinators fit logs that end earlier than they did.
+//! Computes the records that reconcile the coordinators' journals with restored logs that end earlier than before.
 //!
 //! Invariants: no group is left at an offset past the end of its partition, where it would skip the records that are
-//! written next. No transactional id keeps its producer id: the transactions that it had open are lost, and its epoch
-//! may have risen since. The same journal gives the same records on every node. Pure.
+//! written next. No transactional ID keeps its producer ID, because its open transactions are lost and its epoch may
+//! have been bumped since. The same journal yields the same records on every node. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,20 +14,20 @@ use ottla_coordinator::group::record::{OffsetKey, OffsetValue};
 use ottla_coordinator::share::{SharePartitionKey, ShareSnapshot, ShareStateRecord};
 use ottla_metadata::Topics;
 
-/// Where each restored partition ends; 0 if it is missing here.
+/// The end offset of each restored partition. A partition without an entry ends at 0.
 pub(super) type RestoredEnds = BTreeMap<TopicIdPartition, Offset>;
 
-/// What a journal holds after the records that it has seen.
+/// A journal's state after replaying the records seen so far.
 pub(super) enum JournalState {
     Groups(BTreeMap<OffsetKey, OffsetValue>),
-    /// The keys.
+    /// The keys of the transaction state records.
     Transactions(BTreeSet<Bytes>),
-    /// The last snapshot with the newest start, and the offset behind all that was delivered.
+    /// The last snapshot, updated with the newest start offset, and the offset after all delivered records.
     Shares(BTreeMap<SharePartitionKey, (ShareSnapshot, Offset)>),
 }
 
 impl JournalState {
-    /// `None` for a topic that is no journal.
+    /// Returns `None` for a topic that is not a journal.
     pub(super) fn of(topic: &str) -> Option<JournalState> {
         match topic {
             internal_topics::CONSUMER_OFFSETS => Some(JournalState::Groups(BTreeMap::new())),
@@ -37,7 +37,7 @@ impl JournalState {
         }
     }
 
-    /// Takes the next record that is not aborted.
+    /// Replays the next non-aborted record.
     pub(super) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
         match self {
             JournalState::Groups(offsets) => match GroupRecord::decode(key, value)? {

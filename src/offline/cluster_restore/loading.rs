@@ -1,7 +1,7 @@
-//! Makes the log of one replica from what the bucket has of its partition.
+//! Builds one replica's log from its partition's data in the bucket.
 //!
-//! Invariants: all replicas get the same batches, also those that are added here. No transaction is open at the end of
-//! a log, and no record is loaded that a job erases. One run is in memory at a time.
+//! Invariants: all replicas get the same batches, including those that are added here. No transaction is open at the
+//! end of a log, and no record covered by an erasure job is loaded. Only one run is in memory at a time.
 
 use std::ops::ControlFlow;
 
@@ -29,7 +29,7 @@ const IF_REPLACED: &str = "If other nodes of the restored cluster are already ru
     replicates from the other brokers. If no node is running, use --skip-topic to restore the topic without its \
     records";
 
-/// The load of one replica.
+/// The inputs for loading one replica.
 pub(super) struct LogLoad<'a> {
     pub packs: &'a Packs,
     pub image: &'a ClusterImage,
@@ -45,10 +45,11 @@ pub(super) struct LogLoad<'a> {
 }
 
 impl LogLoad<'_> {
-    /// Creates the log, and returns its bytes.
+    /// Creates the log, and returns its size in bytes.
     pub(super) async fn run(&self) -> Result<u64, String> {
         let mut log = self.target.create_log(self.id, |_| {}).map_err(|failure| failure.0)?;
-        // The tier has carried out the archived jobs, and the copy of the archive may lack the newest ones.
+        // The archived jobs have already been applied in the tier, and the copy of the archive may lack the newest
+        // ones.
         let goal = RewriteGoal { order: newest_archived(&self.image.orders, self.id.topic), is_encrypted: false };
         log.aim_at(goal).map_err(|failure| failure.0)?;
         if let Some((kind, remote)) = in_bucket(self.image, self.id) {
@@ -102,7 +103,8 @@ impl LogLoad<'_> {
         })
     }
 
-    /// Only decided transactions reach the bucket, so one that no run calls aborted was committed.
+    /// Ends the open transactions. Only decided transactions reach the bucket, so one that no run lists as aborted was
+    /// committed.
     fn end_transactions(&self, log: &mut PartitionLog, aborting: &[ProducerId]) -> Result<(), String> {
         let open = log.producers().iter().filter(|(_, producer)| producer.txn_first_offset.is_some());
         let mut open: Vec<_> = open.map(|(id, producer)| (id, producer.epoch)).collect();
@@ -134,7 +136,8 @@ impl LogLoad<'_> {
     }
 }
 
-/// A producer that has outlived the cluster goes on with a later sequence, which only an unknown one may.
+/// Clears the producer state. A producer that outlived the cluster continues with a later sequence number, which is
+/// accepted only from an unknown producer.
 fn forget_producers(log: &mut PartitionLog) -> Result<(), String> {
     log.keep_only_producers(|_| false).map_err(|failure| failure.0)
 }

@@ -1,10 +1,11 @@
-//! `ottla restore-cluster`: the data directories of one node, from the bucket of a cluster that has lost all disks.
+//! `ottla restore-cluster`: rebuilds one node's data directories from the bucket of a cluster that has lost all its
+//! disks.
 //!
 //! The nodes agree on a restore point (`plan`), from which each computes the same metadata (`image`, `placement`) and
 //! loads its own replicas (`loading`, `journals`). One controller stores the metadata (`writing`).
 //!
-//! Invariants: nothing is written, here or in the bucket, before [`ClusterRestore::carry_out`]. The directories are
-//! marked as unfinished as those of an import are, and no broker starts on them meanwhile. No pack is changed.
+//! Invariants: nothing is written, locally or in the bucket, before [`ClusterRestore::carry_out`]. The directories are
+//! marked as unfinished, as during an import, and no broker starts on them in the meantime. No pack is modified.
 
 mod checking;
 mod image;
@@ -36,21 +37,21 @@ pub use points::ListedPoint;
 pub use statement::RestoreStatement;
 use writing::NodeWriting;
 
-/// What the command line chooses.
+/// The command-line options of a restore.
 #[derive(Default)]
 pub struct RestoreChoices {
     /// Needed only if the bucket holds several clusters.
     pub cluster_id: Option<String>,
-    /// Empty: those of the restore that is under way, or of the lost cluster.
+    /// If empty, the brokers of the restore in progress or of the lost cluster are used.
     pub brokers: BTreeSet<BrokerId>,
     pub generation: Option<i64>,
-    /// Topics that come back empty, whatever the bucket has of them.
+    /// Topics that are restored empty, regardless of their data in the bucket.
     pub skipped: BTreeSet<String>,
     /// The bucket is opened read-only.
     pub is_dry_run: bool,
 }
 
-/// A restore that has been examined and may be carried out.
+/// A restore that has been validated and is ready to run.
 pub struct ClusterRestore<'a> {
     env: &'a Env,
     transfer: &'a Transfer<'a>,
@@ -64,7 +65,7 @@ pub struct ClusterRestore<'a> {
 }
 
 impl<'a> ClusterRestore<'a> {
-    /// Finds the cluster and its restore point. The error is a sentence for the operator.
+    /// Finds the cluster and its restore point. The error is a message for the operator.
     pub async fn examine(
         env: &'a Env,
         transfer: &'a Transfer<'a>,
@@ -111,7 +112,7 @@ impl<'a> ClusterRestore<'a> {
         Ok(ClusterRestore { env, transfer, choices, packs, plan, unstored, written_ms, image })
     }
 
-    /// What to ask the operator; `None` if another node has begun this restore.
+    /// The confirmation prompt for the operator, or `None` if another node has already started this restore.
     pub fn question(&self) -> Option<String> {
         let cluster = &self.image.cluster_id;
         let at = timestamp_text(self.written_ms);
@@ -126,12 +127,12 @@ impl<'a> ClusterRestore<'a> {
         RestoreStatement::new(&self.image, &self.plan, self.written_ms)
     }
 
-    /// Fails if the bucket lacks packs that the restored cluster needs, or a key of theirs cannot be opened.
+    /// Fails if the bucket lacks packs that the restored cluster needs, or if one of their keys cannot be opened.
     pub async fn check_packs(&self) -> Result<(), String> {
         checking::check_packs(self.env, &self.packs, &self.image).await
     }
 
-    /// Takes the bucket and writes the directories. Returns the statement, and what to do next. It blocks its thread.
+    /// Claims the bucket and writes the directories. Returns the summary and the next steps. Blocks its thread.
     pub async fn carry_out(mut self) -> Result<(RestoreStatement, String), String> {
         let cluster = self.image.cluster_id.to_string();
         let bytes = self.writing().bytes();
@@ -192,7 +193,7 @@ pub async fn examine_restore_point<'a>(
     ClusterRestore::examine_at(env, transfer, choices, Some(RestorePointName::parse(name).ok_or_else(malformed)?)).await
 }
 
-/// The restore points of the cluster that is meant, oldest first.
+/// Lists the restore points of the selected cluster, oldest first.
 pub async fn list_restore_points(
     env: &Env,
     transfer: &Transfer<'_>,
@@ -201,7 +202,7 @@ pub async fn list_restore_points(
     points::list(&find_cluster(env, transfer, choices).await?).await
 }
 
-/// The objects of the cluster that is meant.
+/// Finds the selected cluster's objects in the bucket.
 async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoices) -> Result<Packs, String> {
     let unset = "ottla.tier.url is not set. Specify the node's configuration file with --config FILE";
     let bucket = Bucket::open(env, transfer.config)?.ok_or(unset)?;
@@ -230,7 +231,7 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
     found.pop().map(|(_, packs)| packs).ok_or_else(none)
 }
 
-/// The restore that `node` takes part in; `None` if it begins the generation `next`.
+/// Returns the restore that `node` joins, or `None` if it starts a new one with generation `next`.
 fn joined(
     open: Option<OpenRestore>,
     next: i64,
@@ -257,7 +258,7 @@ fn joined(
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
     };
-    // A dry run is also how one asks a cluster that runs what a loss would cost.
+    // A dry run is also used on a running cluster, to find out what a total loss would cost.
     if doubt.is_some() && choices.is_dry_run && choices.generation.is_none() {
         return Ok(None);
     }

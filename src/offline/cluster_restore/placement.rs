@@ -1,18 +1,19 @@
-//! Which brokers of a restored cluster hold which partition.
+//! Assigns partitions to the brokers of a restored cluster.
 //!
-//! Invariants: a replica stays where it was if its broker is back. The result depends only on the old metadata and the
-//! new brokers, so every node finds the same. Pure.
+//! Invariants: a replica stays on its broker if that broker is restored. The result depends only on the old metadata
+//! and the new brokers, so every node computes the same assignment. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::BrokerId;
 use ottla_metadata::PartitionRegistration;
 
-/// Gives out the replicas of one partition after the other.
+/// Assigns replicas, one partition at a time.
 pub(super) struct ReplicaPlaces {
-    /// The brokers that are back, and a new one for as many of the others as there are new ones.
+    /// Maps old brokers to new ones. A restored broker maps to itself, and each other broker maps to a new one while
+    /// new ones remain.
     heirs: BTreeMap<BrokerId, BrokerId>,
-    /// The replicas that each broker has got.
+    /// The number of replicas assigned to each broker.
     loads: BTreeMap<BrokerId, usize>,
 }
 
@@ -23,7 +24,7 @@ impl ReplicaPlaces {
         ReplicaPlaces { heirs: stayed.chain(replaced).collect(), loads: new.iter().map(|id| (*id, 0)).collect() }
     }
 
-    /// As many replicas as the partition had or was to get, as far as there are brokers.
+    /// Assigns as many replicas as the partition had or was being reassigned to, limited by the number of brokers.
     pub(super) fn replicas(&mut self, before: &PartitionRegistration) -> Vec<BrokerId> {
         let wanted: Vec<_> = before.replicas.iter().filter(|id| !before.removing.contains(id)).collect();
         let mut replicas: Vec<BrokerId> = wanted.iter().filter_map(|id| self.heirs.get(id)).copied().collect();

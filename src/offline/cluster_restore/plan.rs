@@ -1,10 +1,11 @@
-//! How the nodes of one restore agree: the first writes a plan into the bucket, and the others find it there.
+//! Coordinates the nodes of a restore: the first node writes a plan to the bucket, and the others read it from there.
 //!
-//! `restoring/<generation>` holds the plan as a line of JSON, then a copy of the restore point, which the restored
-//! cluster deletes while a late node may still need it. `restoring/<generation>-<node>` says that a node is done.
+//! `restoring/<generation>` holds the plan as a line of JSON, followed by a copy of the restore point, because the
+//! restored cluster deletes the original while a late node may still need it. `restoring/<generation>-<node>` marks a
+//! node as done.
 //!
 //! Invariants: a plan is created only if it does not exist, and before its generation is claimed. The last node removes
-//! it. A plan that may be left from an earlier loss is never joined unasked.
+//! it. A plan that may be left over from an earlier loss is joined only on explicit request.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +19,10 @@ use ottla_tier_format::Packs;
 use ottla_tier_store::BucketError;
 
 const FOLDER: &str = "restoring";
-/// How long a node joins a restore without `--generation`.
+/// For how long after its start a restore can be joined without `--generation`.
 const JOIN_MS_MAX: i64 = 24 * 3_600_000;
 
-/// What all nodes of one restore must do alike.
+/// The parameters that all nodes of a restore must share.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct RestorePlan {
     pub owner: TierOwner,
@@ -29,9 +30,9 @@ pub(super) struct RestorePlan {
     pub brokers: BTreeSet<BrokerId>,
     /// The brokers and the controllers.
     pub nodes: BTreeSet<BrokerId>,
-    /// The controller that gets the metadata. The others take it from there.
+    /// The controller that stores the metadata. The other nodes replicate it from there.
     pub voter: BrokerId,
-    /// Topics that come back empty.
+    /// Topics that are restored empty.
     pub skipped: BTreeSet<String>,
 }
 
@@ -66,7 +67,7 @@ impl OpenRestore {
         Ok(Some(open).filter(|open| !open.plan.nodes.is_subset(&open.done)))
     }
 
-    /// Why `node` must not join unasked; `brokers` are those of its command line.
+    /// Returns the reason why `node` must not join automatically, if any. `brokers` is the list from its command line.
     pub(super) fn doubt(&self, node: BrokerId, brokers: &BTreeSet<BrokerId>, now_ms: WallMillis) -> Option<String> {
         if !brokers.is_empty() && *brokers != self.plan.brokers {
             Some(format!("the restore in progress uses a different broker list ({})", id_list(&self.plan.brokers)))
@@ -83,7 +84,7 @@ impl OpenRestore {
 }
 
 impl RestorePlan {
-    /// Stores the plan; false if another node was quicker.
+    /// Stores the plan. Returns false if another node stored one first.
     pub(super) async fn create(&self, packs: &Packs, point: &[u8]) -> Result<bool, String> {
         let name = name_of(self.owner.generation, None);
         let line = serde_json::to_vec(self).map_err(|error| error.to_string())?;
@@ -93,7 +94,8 @@ impl RestorePlan {
         }
     }
 
-    /// Takes the prefix. From then on the old cluster, should it still run, neither uploads nor deletes.
+    /// Claims the bucket prefix. From then on, the old cluster neither uploads nor deletes, even if it is still
+    /// running.
     pub(super) async fn claim(&self, packs: &Packs) -> Result<(), String> {
         let TierOwner { generation, token, .. } = self.owner;
         packs.claim(generation, token).await.map_err(|error| error.to_string())?;
@@ -115,11 +117,12 @@ impl RestorePlan {
         let name = name_of(generation, Some(node));
         bucket.put(&name, vec![Bytes::from_static(b"done\n")]).await.map_err(failed(&name))?;
         let objects = objects(packs).await?;
-        // Without its plan, another node has seen that all are done.
+        // If the plan was deleted, another node has seen that all nodes are done.
         let is_left =
             |node: &&BrokerId| objects.contains(&(generation, None)) && !objects.contains(&(generation, Some(**node)));
         let left: BTreeSet<BrokerId> = self.nodes.iter().filter(is_left).copied().collect();
-        // Older plans go first, and each before its notes, so that none is open again in between.
+        // Delete older plans first, and each plan before its completion markers, so that no restore appears unfinished
+        // in between.
         for (generation, node) in objects.iter().filter(|(of, _)| left.is_empty() && *of <= generation) {
             let name = name_of(*generation, *node);
             bucket.delete(&name).await.map_err(failed(&name))?;
@@ -128,12 +131,12 @@ impl RestorePlan {
     }
 }
 
-/// `1, 2, 3`.
+/// Formats IDs as `1, 2, 3`.
 pub(super) fn id_list(ids: &BTreeSet<BrokerId>) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The generation of each plan and note, and the node of a note.
+/// Lists the plans and completion markers: the generation of each, and the node of a marker.
 async fn objects(packs: &Packs) -> Result<BTreeSet<(i64, Option<BrokerId>)>, String> {
     let parse = |name: &str| match name.split_once('-') {
         Some((generation, node)) => Some((generation.parse().ok()?, Some(BrokerId(node.parse().ok()?)))),

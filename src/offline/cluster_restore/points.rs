@@ -12,11 +12,11 @@ use ottla_tier_format::{Packs, RestorePointName, TierError};
 #[derive(Serialize)]
 pub struct ListedPoint {
     pub name: String,
-    /// These are `None` if it cannot be read.
+    /// This field and the next two are `None` if the restore point cannot be read.
     pub written_ms: Option<WallMillis>,
     pub topics: Option<usize>,
     pub tier_bytes: Option<u64>,
-    /// Why not.
+    /// Why the restore point cannot be read.
     pub error: Option<String>,
 }
 
@@ -40,8 +40,9 @@ pub(super) async fn list(packs: &Packs) -> Result<Vec<ListedPoint>, String> {
     Ok(listed)
 }
 
-/// The bytes of the `named` point, or of the newest. If that is of a cluster which started empty, took the bucket and
-/// has tiered nothing, the newest of the cluster before it is meant.
+/// Returns the bytes of the `named` restore point, or else of the newest. If the newest belongs to a cluster that
+/// started empty, claimed the bucket and has tiered nothing, the previous cluster's newest restore point is used
+/// instead.
 pub(super) async fn chosen(packs: &Packs, named: Option<RestorePointName>) -> Result<Bytes, String> {
     let choose = async {
         if let Some(name) = named {

@@ -1,4 +1,4 @@
-//! What a restore brings back and what is missing, for people and as JSON. Pure.
+//! Summarizes what a restore recovers and what is missing, as text and as JSON. Pure.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use ottla_metadata::tier::{RemoteKind, indexes_of};
 use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention};
 use ottla_metadata::{ClusterImage, Topic};
 
-/// The partitions of a topic whose offsets the text names.
+/// The maximum number of partitions per topic whose offsets the text lists.
 const NAMED_MAX: usize = 12;
 
 const MISSING: &str = "\
@@ -41,7 +41,7 @@ pub struct RestoreStatement {
     acls: usize,
     scram_credentials: usize,
     orders: usize,
-    /// What tiered topics inherit; `None` if the new configuration files decide.
+    /// The default retention that tiered topics inherit. `None` if it comes from the new configuration files.
     default_retention_ms: Option<i64>,
     topics: Vec<StatedTopic>,
 }

@@ -1,7 +1,7 @@
 //! Writes the data directories of one node of a restored cluster: its key ring, its replicas and its metadata store.
 //!
-//! Invariants: with a root key, nothing that the node will encrypt is written in the clear. A broker comes back as
-//! after a clean shutdown, so it may lead every partition that it has.
+//! Invariants: with a root key, nothing that the node will encrypt is written in plaintext. A broker is restored as if
+//! after a clean shutdown, so it may lead every partition that it holds.
 
 use super::image::in_bucket;
 use super::journals::RestoredEnds;
@@ -19,7 +19,7 @@ use ottla_storage::dirs::{DataDir, LastRegistration};
 use ottla_storage::meta_store::RocksMetaStore;
 use ottla_tier_format::Packs;
 
-/// What a node's directories are made from.
+/// The inputs for writing a node's directories.
 pub(super) struct NodeWriting<'a> {
     pub env: &'a Env,
     pub transfer: &'a Transfer<'a>,
@@ -29,7 +29,7 @@ pub(super) struct NodeWriting<'a> {
 }
 
 impl NodeWriting<'_> {
-    /// Of the copies that this node loads.
+    /// The total size of the copies that this node loads.
     pub(super) fn bytes(&self) -> u64 {
         let found = self.replicas().filter_map(|(_, id, _)| in_bucket(self.image, id));
         found.filter(|(kind, _)| *kind == RemoteKind::Copy).map(|(_, log)| log.bytes).sum()
@@ -72,7 +72,7 @@ impl NodeWriting<'_> {
         let ends = &RestoredEnds::from_iter(ends);
         let progress = transfer.progress;
         let now_ms = plan.begun_ms;
-        // Logs that start empty grow too, so each counts for something.
+        // Logs that start empty will grow too, so each one counts with a minimum size.
         let mut loads = vec![0; directories.len()];
         for (topic, id, epoch) in self.replicas() {
             let (target, load) =
@@ -102,7 +102,8 @@ impl NodeWriting<'_> {
         }
         let home_id = home.identity.as_ref().map(|identity| identity.directory_id).unwrap_or_default();
         let voter = only_voter(node, config.voters().len(), home_id, &self.transfer.endpoints);
-        // A new history, as after an import: a node of the lost cluster that turns up with its disk is refused.
+        // Start a new history, as after an import, so that a node of the lost cluster that returns with its disk is
+        // rejected.
         let id = self.env.random_uuid();
         let recovery = if config.is_alone() { id } else { self.env.random_uuid() };
         let history = History { id, founded_ms: self.env.wall_ms(), is_partial: false, recoveries: vec![recovery] };

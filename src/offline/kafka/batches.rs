@@ -5,10 +5,10 @@ use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::{BatchBuilder, HEADER_BYTES, NO_TIMESTAMP, Timestamps, attributes, checksum, layout, stamp};
 
-/// The bytes of an entry that its length does not count: the offset, and the length itself.
+/// The bytes of a log entry that its length field excludes: the offset, and the length itself.
 pub(super) const ENTRY_HEAD_BYTES: usize = 12;
 
-/// What compaction leaves of a batch at `offset` that has lost all its records.
+/// Builds the empty batch that compaction leaves at `offset` after removing all its records.
 pub(super) fn empty_batch(offset: Offset, epoch: LeaderEpoch) -> Bytes {
     let mut builder = BatchBuilder::new(NO_TIMESTAMP);
     builder.push(NO_TIMESTAMP, None, None, &[]);

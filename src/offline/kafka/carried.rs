@@ -1,7 +1,7 @@
-//! What is carried from the metadata of a cluster into that of one node, in either direction.
+//! Selects the cluster metadata that is carried over to a single node, for both import and export.
 //!
-//! Invariants: ids, epochs and offsets go on from where they were. What names other brokers or the old directories is
-//! left behind, and so is what the other program does not know. Pure.
+//! Invariants: IDs, epochs and offsets continue from their previous values. Anything that refers to other brokers or to
+//! the old directories is dropped, as is anything that the target (Ottla or Kafka) does not support. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +12,23 @@ use ottla_config::queues::DELAY_TARGET;
 use ottla_metadata::{CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
 use ottla_security::acl::Acl;
 
-/// Each quorum has this level by how it is set up.
+/// The level of this feature depends on how each quorum is configured.
 pub(super) const KRAFT_VERSION: &str = "kraft.version";
 
 /// Where a partition was copied to, and the newest leader epoch in its log.
 pub(super) type Placement = BTreeMap<TopicIdPartition, (KafkaUuid, LeaderEpoch)>;
 
-/// The node that gets everything.
+/// The target node, which takes over the whole cluster.
 pub(super) struct Heir<'a> {
     pub node: BrokerId,
     pub placement: &'a Placement,
-    /// Whether its program knows a setting, by kind, key and value.
+    /// Whether the target (Ottla or Kafka) supports a setting, given its kind, key and value.
     pub knows: &'a dyn Fn(ResourceKind, &str, &str) -> bool,
 }
 
 impl Heir<'_> {
-    /// The records of an image in which this node leads every partition alone. `notes` get what is left behind.
+    /// Returns the records of an image in which this node is the leader and only replica of every partition. Anything
+    /// that is dropped is reported in `notes`.
     pub(super) fn records(&self, source: &ClusterImage, notes: &mut Vec<String>) -> Vec<MetadataRecord> {
         let mut left: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut records = Vec::new();
@@ -63,7 +64,7 @@ impl Heir<'_> {
             };
             records.extend(is_carried.then_some(record));
         }
-        // The records of the image also have the marks of roles.
+        // The image's own records also include the role markers.
         records.extend(source.acls.iter().map(|(pattern, rule)| MetadataRecord::AccessControl {
             acl: Acl { pattern: pattern.clone(), rule: rule.clone() },
             exists: true,
@@ -98,7 +99,7 @@ pub(super) fn replication_factor(image: &ClusterImage) -> usize {
     partitions.map(|it| it.replicas.len().saturating_sub(it.removing.len())).max().unwrap_or(1)
 }
 
-/// Ottla keeps state of its own as settings of brokers whose names are no numbers.
+/// Ottla stores internal state as broker settings with non-numeric resource names.
 fn is_internal(kind: ResourceKind, name: &str) -> bool {
     kind == ResourceKind::Broker && !name.bytes().all(|byte| byte.is_ascii_digit())
 }

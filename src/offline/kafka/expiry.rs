@@ -1,6 +1,6 @@
-//! The unread records that the first check of retention will delete after an import.
+//! Predicts which unread records the first retention check will delete after an import.
 //!
-//! Kafka deletes whole segments, so a quiet topic holds far more there than its retention says.
+//! Kafka deletes only whole segments, so a low-traffic topic there holds far more than its retention specifies.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -21,7 +21,7 @@ use ottla_storage::retention::{RetentionSettings, forecast};
 #[derive(Default)]
 pub(super) struct ImportedCommits(BTreeMap<(TopicName, Arc<str>, PartitionIndex), Offset>);
 
-/// What an import has seen of all logs.
+/// The retention forecasts and committed offsets that an import has collected from all logs.
 #[derive(Default)]
 pub(super) struct ExpiringRecords {
     pub forecasts: BTreeMap<(TopicName, PartitionIndex), RetentionForecast>,
@@ -61,7 +61,7 @@ impl ImportedCommits {
 }
 
 impl ExpiringRecords {
-    /// A sentence for each topic and group that would lose records.
+    /// Returns a warning for each topic and group that would lose records.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut losses: BTreeMap<(&str, &str), (i64, RetentionForecast)> = BTreeMap::new();
         for ((topic, group, partition), offset) in self.commits.iter().flat_map(|commits| &commits.0) {

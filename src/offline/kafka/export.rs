@@ -1,6 +1,6 @@
-//! `ottla export`: the data directories of a stopped cluster become the log directory of one Apache Kafka node.
+//! `ottla export`: converts the data directories of a stopped cluster into the log directory of one Apache Kafka node.
 //!
-//! Invariant: whatever can be refused without reading the batches is refused before the first write.
+//! Invariant: any problem that can be detected without reading the batches is reported before the first write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
 use ottla_storage::state::{LogRole, LogState};
 
-/// Settings that begin so mean nothing to Apache Kafka.
+/// Settings with these prefixes mean nothing to Apache Kafka.
 const OWN_PREFIXES: [&str; 4] = ["ottla.", "mirror.", "confluent.", "redpanda."];
 
 /// A locked data directory.
@@ -46,12 +46,12 @@ struct SourceLog<'a> {
     epoch: LeaderEpoch,
 }
 
-/// Exports. The error is a sentence for the operator. Blocking.
+/// Runs the export. The error is a message for the operator. Blocking.
 pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
     export_with_keys(env, transfer, &directory::key_settings(transfer.config))
 }
 
-/// As [`export`], with the keys of the sources from elsewhere. What it writes is not encrypted.
+/// Like [`export`], with explicit key settings for the sources. The output is not encrypted.
 pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) -> Result<TransferReport, String> {
     check_settings(transfer)?;
     let mut dirs = open_sources(&transfer.sources, keys)?;
@@ -235,7 +235,7 @@ impl SourceDir {
         Ok(SourceDir { identity, frozen, metadata, ring, lock })
     }
 
-    /// The logs, without those that a move between directories has only begun.
+    /// Returns the logs, excluding incomplete copies from a move between directories.
     fn logs(&self) -> Result<Vec<SourceLog<'_>>, String> {
         let epochs = self.rows(RowKind::Epochs, Epochs::decode)?;
         let roles = self.rows(RowKind::Role, LogRole::decode)?;
@@ -262,7 +262,7 @@ impl SourceDir {
 }
 
 impl SourceLog<'_> {
-    /// Writes the batches plain, and without the records that this replica has not erased yet.
+    /// Writes the batches decrypted, omitting records that this replica has yet to erase.
     fn copy(&self, writer: &mut SegmentWriter, erasures: &Erasures, progress: &TransferProgress) -> Result<(), String> {
         let range = (keys::batch(self.number, 0), keys::batch(self.number, self.state.log_end));
         let mut outcome = Ok(());
@@ -291,7 +291,7 @@ impl SourceLog<'_> {
         scanned.map_err(|failure| self.damaged(&failure.0)).and(outcome)
     }
 
-    /// Kafka would take a batch with a wrong CRC for the end of the log.
+    /// Reads and validates a batch, because Kafka would treat a batch with a wrong CRC as the end of the log.
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, bytes::Bytes), String> {
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
         let (base, place) = found.ok_or_else(|| self.damaged("a batch has a malformed index entry"))?;
@@ -317,7 +317,7 @@ impl ReplicaLog for SourceLog<'_> {
         BrokerId(self.dir.identity.node_id)
     }
 
-    /// A follower may have what its leader had not synced yet.
+    /// A follower may have records that its leader had not synced yet.
     fn is_whole(&self) -> bool {
         false
     }

@@ -1,7 +1,7 @@
-//! `ottla import`: the log directories of a stopped Kafka cluster become the data directories of one node.
+//! `ottla import`: converts the log directories of a stopped Kafka cluster into the data directories of one node.
 //!
-//! Invariants: whatever can be refused without reading the batches is refused before the first write. The node comes
-//! back as a broker does after a clean shutdown, so it leads every partition by a clean election.
+//! Invariants: any problem that can be detected without reading the batches is reported before the first write. The
+//! node starts like a broker after a clean shutdown, so it becomes the leader of every partition by a clean election.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ struct Import<'a> {
     env: &'a Env,
     transfer: &'a Transfer<'a>,
     source: &'a ClusterImage,
-    /// Each with the bytes that it got.
+    /// The target directories, each with the number of bytes written to it.
     directories: Vec<(DataDir, u64)>,
     ring: Option<KeyRing>,
     placement: Placement,
@@ -45,7 +45,7 @@ struct Import<'a> {
     notes: Vec<String>,
 }
 
-/// Imports. The error is a sentence for the operator. It blocks its thread.
+/// Runs the import. The error is a message for the operator. Blocks its thread.
 pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
     transfer.check_roles()?;
     let (dirs, zookeeper) = open_sources(&transfer.sources)?;
@@ -73,7 +73,7 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     Ok(report)
 }
 
-/// Kafka's directories, and the folders with ZooKeeper's files.
+/// Returns Kafka's log directories, and the directories that contain ZooKeeper's files.
 fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), String> {
     let mut dirs = Vec::<KafkaDir>::new();
     let mut zookeeper = Vec::new();
@@ -176,7 +176,7 @@ fn find_logs<'a>(
                 notes.push(format!("skipped {}: the partition is not in the cluster metadata", log.folder.display()));
                 continue;
             };
-            // Kafka tells the controller of the new directory when the copy has caught up (KAFKA-16082).
+            // Kafka reports the new directory to the controller when the copy has caught up (KAFKA-16082).
             if log.is_future && dir.id != Some(partition.directory(dir.node)) {
                 notes.push(format!(
                     "skipped {}: it is an unfinished copy from a move between log directories",
@@ -226,7 +226,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Makes the keys of the topics that the node will encrypt, so that no record of theirs is written in the clear.
+    /// Creates the keys for the topics that the node will encrypt, so that none of their records is written in
+    /// plaintext.
     fn prepare_keys(&self, config: &Config) -> Result<(), String> {
         let Some(ring) = &self.ring else { return Ok(()) };
         let is_encrypted = |name: &str| config.encrypts(name, &self.source.settings.of(ResourceKind::Topic, name));
@@ -287,7 +288,7 @@ impl Import<'_> {
         let config = self.transfer.config;
         let knows = |kind: ResourceKind, key: &str, value: &str| match kind {
             ResourceKind::Topic => topic_row(key).is_some_and(|row| row.accepts(value)),
-            // The settings of listeners and plugins have no rows.
+            // Listener and plugin settings have no rows in the settings table.
             ResourceKind::Broker => broker_row(key).is_none_or(|row| row.accepts(value)),
             ResourceKind::ClientMetrics | ResourceKind::Group => true,
         };
@@ -324,7 +325,7 @@ impl Import<'_> {
         Ok(TransferReport { image, bytes, replication_factor: replication_factor(self.source), notes: self.notes })
     }
 
-    /// As after `ottla recover`: the other voters of the settings are added when they answer.
+    /// Creates a new history. As after `ottla recover`, the other configured voters are added when they respond.
     fn history(&self) -> History {
         let id = self.env.random_uuid();
         let recovery = if self.transfer.config.is_alone() { id } else { self.env.random_uuid() };
@@ -342,7 +343,7 @@ impl Import<'_> {
     }
 }
 
-/// Makes a partition what it is while its only replica is stopped.
+/// Puts a partition into the state that it has while its only replica is stopped.
 fn fence(partition: &mut PartitionRegistration, has_elr: bool) {
     partition.leader = None;
     if has_elr {

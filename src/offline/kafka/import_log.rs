@@ -1,7 +1,8 @@
-//! Copies one of Kafka's logs into a data directory, as a follower would.
+//! Copies one Kafka log into a data directory, as a follower would.
 //!
-//! The append rebuilds leader epochs, producers and aborted transactions from the batches, so Kafka's indexes are not
-//! read. Only its snapshot of producers is: it knows those whose batches are deleted, and lacks those that expired.
+//! The append rebuilds leader epochs, producer state and aborted transactions from the batches, so Kafka's indexes are
+//! not read. Only Kafka's producer snapshot is read, because it includes producers whose batches were deleted and omits
+//! those that expired.
 
 use std::collections::BTreeSet;
 
@@ -21,17 +22,17 @@ use ottla_storage::dirs::DataDir;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
 
-/// So many expired producers may gather before they are forgotten.
+/// How many expired producers may accumulate before they are removed.
 const EXPIRED_PRODUCERS_MAX: usize = 10_000;
 
 /// Why a log was not copied.
 pub(super) enum NotCopied {
-    /// The source is at fault, and another replica may do.
+    /// The source is at fault, so another replica may work.
     Source(String),
     Target(String),
 }
 
-/// One copy of a log.
+/// The inputs for copying one log.
 pub(super) struct LogImport<'a> {
     pub source: &'a KafkaLog<'a>,
     pub target: &'a DataDir,
@@ -44,7 +45,7 @@ pub(super) struct LogImport<'a> {
 #[derive(Default)]
 pub(super) struct ImportedLog {
     pub epoch: LeaderEpoch,
-    /// Above every producer id in the log.
+    /// Greater than every producer ID in the log.
     pub next_producer_id: ProducerId,
     pub bytes: u64,
     pub torn_bytes: u64,
@@ -69,7 +70,7 @@ impl From<StorageFailure> for NotCopied {
 }
 
 impl LogImport<'_> {
-    /// Creates the log of partition `id`. After a fault of the source nothing is left of it.
+    /// Creates the log of partition `id`. If the source is at fault, the partial log is removed.
     pub(super) async fn run(&self, id: TopicIdPartition) -> Result<ImportedLog, NotCopied> {
         let mut log = self.target.create_log(id, |_| {})?;
         let copied = self.copy(&mut log).await;
@@ -86,7 +87,7 @@ impl LogImport<'_> {
         if start > 0 {
             log.restart_at(start, |_| {})?;
         }
-        // A later snapshot may lie in a torn tail, which is not found yet.
+        // A later snapshot may fall within a torn tail, which has not been detected yet.
         let (snapshot_offset, snapshot) = source.producers(start..=source.synced_to())?.unwrap_or_default();
         let producers = snapshot.iter().map(|producer| producer.id).collect();
         let mut imported = ImportedLog { producers, snapshot_offset, ..ImportedLog::default() };
@@ -106,7 +107,8 @@ impl LogImport<'_> {
             .into());
         }
         if end > log.log_end() {
-            // Compaction has removed the last batches. Consumers and followers reach the end only by a batch.
+            // Compaction has removed the last batches. Consumers and followers need a batch to advance to the end
+            // offset.
             self.append(log, empty_batch(end - 1, imported.epoch), &mut imported)?;
         }
         if let Some((_, snapshot)) = source.producers(start..=log.log_end())? {
@@ -155,8 +157,8 @@ impl LogImport<'_> {
 }
 
 impl ImportedLog {
-    /// Notes the next batches, and returns those that reach the log start. A batch whose leader epoch is missing or
-    /// lower than the one before it, as old releases wrote some, gets that one; no CRC covers it.
+    /// Tracks the next batches, and returns those that extend past the log start. Old releases wrote some batches with
+    /// a missing or decreasing leader epoch. Such a batch gets the previous epoch; the CRC does not cover that field.
     fn note(&mut self, batches: Bytes, log: &PartitionLog) -> Result<Bytes, ottla_records::BatchError> {
         let mut position = 0;
         let mut deleted_bytes = 0;

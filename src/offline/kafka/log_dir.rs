@@ -1,6 +1,6 @@
-//! One of Kafka's log directories: its identity, its lock, its checkpoints and the logs in it.
+//! A Kafka log directory: its identity, its lock, its checkpoints and its logs.
 //!
-//! Invariant: nothing is created in it, not even the lock file, which Kafka deletes when it stops in good order.
+//! Invariant: nothing is created in the directory, not even the lock file, which Kafka deletes on a clean shutdown.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,7 +24,7 @@ pub(super) const PARTITION_METADATA: &str = "partition.metadata";
 pub(super) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-/// A folder. Kafka does not start beside one whose name is not that of a partition.
+/// The marker is a directory, because Kafka fails to start if it finds one that is not named like a partition.
 pub(super) const UNFINISHED_EXPORT: &str = "unfinished-export";
 
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
@@ -32,16 +32,16 @@ const SNAPSHOT_ENTRY_BYTES: usize = 46;
 /// An offset for each partition, by `topic-partition`.
 type Checkpoint = BTreeMap<String, Offset>;
 
-/// A log directory on which no Kafka runs.
+/// A log directory that no running Kafka process is using.
 pub(super) struct KafkaDir {
     pub path: PathBuf,
     pub cluster_id: String,
     pub node: BrokerId,
     /// The metadata of its cluster is in ZooKeeper.
     pub has_zookeeper: bool,
-    /// Kafka has written it since 3.7.
+    /// The directory ID, which Kafka has written since 3.7.
     pub id: Option<KafkaUuid>,
-    /// Kafka stopped in good order, and has synced everything.
+    /// Kafka shut down cleanly, and has synced everything.
     pub is_clean: bool,
     log_starts: Checkpoint,
     recovery_points: Checkpoint,
@@ -50,16 +50,16 @@ pub(super) struct KafkaDir {
     _lock: Option<File>,
 }
 
-/// The folder of one replica.
+/// The directory of one replica.
 pub(super) struct KafkaLog<'a> {
     pub dir: &'a KafkaDir,
     pub folder: PathBuf,
-    /// As the folder has it: Kafka shortens the long names of future logs.
+    /// The topic name as it appears in the directory name. Kafka truncates long names for future logs.
     pub topic: String,
     pub partition: PartitionIndex,
     /// `None` until Kafka has written it, which with KRaft it does before the first batch.
     pub topic_id: Option<TopicId>,
-    /// It is a copy on its way from another directory of its broker.
+    /// True for a future log: a copy that is being moved from another directory of the same broker.
     pub is_future: bool,
     pub bytes: u64,
 }
@@ -95,7 +95,8 @@ impl KafkaDir {
         })
     }
 
-    /// Fails if Kafka has started here since the directory was opened: it creates its lock file then.
+    /// Fails if Kafka has started on this directory since it was opened. This is detectable because Kafka creates its
+    /// lock file at startup.
     pub(super) fn check_unchanged(&self) -> Result<(), String> {
         if modified(&self.path)? == self.modified {
             return Ok(());
@@ -103,7 +104,7 @@ impl KafkaDir {
         Err(format!("{} changed during the import. Stop Kafka and run the command again", self.path.display()))
     }
 
-    /// The logs of partitions. Those that Kafka has set aside are named in `notes`.
+    /// Returns the partition logs. Those that Kafka has marked as deleted or stray are reported in `notes`.
     pub(super) fn logs(&self, notes: &mut Vec<String>) -> Result<Vec<KafkaLog<'_>>, String> {
         let mut logs = Vec::new();
         for entry in fs::read_dir(&self.path).map_err(at(&self.path))? {
@@ -136,12 +137,12 @@ impl KafkaLog<'_> {
         self.offset_in(&self.dir.log_starts).max(segments.first().map(|first| first.base)).unwrap_or(0)
     }
 
-    /// The end of the log when Kafka last noted that all of it was synced.
+    /// The log end offset when Kafka last recorded that the whole log was synced.
     pub(super) fn recovery_point(&self) -> Offset {
         self.offset_in(&self.dir.recovery_points).unwrap_or(0)
     }
 
-    /// Where compaction would go on; `None` if it has never run.
+    /// The offset at which compaction would resume, or `None` if it has never run.
     pub(super) fn cleaned_to(&self) -> Option<Offset> {
         self.offset_in(&self.dir.cleaned_to)
     }
@@ -151,7 +152,8 @@ impl KafkaLog<'_> {
         if self.dir.is_clean { Offset::MAX } else { self.recovery_point() }
     }
 
-    /// The leader epoch of the last batch, and the end of the log. Only what may be torn is read, and the last segment.
+    /// Returns the leader epoch of the last batch, and the log end offset. Reads only the last segment and any data
+    /// that may be torn.
     pub(super) fn end(&self) -> Result<(LeaderEpoch, Offset), String> {
         let segments = segments_in(&self.folder)?;
         let last = segments.iter().rfind(|segment| segment.bytes > 0).map_or(Offset::MAX, |segment| segment.base);
@@ -163,7 +165,7 @@ impl KafkaLog<'_> {
         Ok((epoch.or(noted).unwrap_or(-1), end))
     }
 
-    /// The newest sound snapshot of producers that is taken at one of these `offsets`, with its offset.
+    /// Returns the newest valid producer snapshot taken within `offsets`, and its offset.
     pub(super) fn producers(
         &self,
         offsets: RangeInclusive<Offset>,
@@ -184,7 +186,7 @@ impl KafkaLog<'_> {
     }
 }
 
-/// Java locks files with `fcntl`. A shared lock needs no right to write, and keeps Kafka from starting.
+/// Java locks files with `fcntl`. A shared lock needs no write permission, and prevents Kafka from starting.
 fn lock(path: &Path) -> Result<Option<File>, String> {
     let name = path.join(".lock");
     let file = match File::open(&name) {

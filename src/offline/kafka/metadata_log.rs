@@ -1,7 +1,7 @@
-//! Replays one node's copy of `__cluster_metadata`: its newest snapshot, and the log behind that.
+//! Replays one node's copy of `__cluster_metadata`: its newest snapshot, and the log after it.
 //!
-//! No file says what is committed, so all of the log counts, as it would if this node were elected. Invariant: the
-//! records of a metadata transaction take effect at its end, or never.
+//! No file records what is committed, so the whole log is applied, as it would be if this node were elected. Invariant:
+//! the records of a metadata transaction take effect when it ends, or not at all.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -42,7 +42,8 @@ struct Replay {
     ends_with_footer: bool,
 }
 
-/// The metadata in a directory, with the quorum's epoch and offset as its index; `None` if it has none.
+/// Reads a directory's metadata, using the quorum's epoch and offset as the image index. Returns `None` if the
+/// directory has none.
 pub(super) fn read_metadata(dir: &KafkaDir, notes: &mut Vec<String>) -> Result<Option<MetadataCopy>, String> {
     let folder = dir.path.join(METADATA_LOG);
     if !folder.is_dir() {
@@ -79,7 +80,7 @@ pub(super) fn read_metadata(dir: &KafkaDir, notes: &mut Vec<String>) -> Result<O
     Ok((index.next_offset > 0).then_some(MetadataCopy { node: dir.node, image, voters }))
 }
 
-/// The voters of `controller.quorum.voters`, which every node notes with the state of its election.
+/// Returns the voters from `controller.quorum.voters`, which every node records with its election state.
 fn static_voters(folder: &Path) -> Option<Vec<BrokerId>> {
     let state: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("quorum-state")).ok()?).ok()?;
     let id = |voter: &serde_json::Value| Some(BrokerId(voter["voterId"].as_i64()?.try_into().ok()?));
@@ -87,7 +88,8 @@ fn static_voters(folder: &Path) -> Option<Vec<BrokerId>> {
 }
 
 impl Replay {
-    /// Replays the newest snapshot, and returns where it ends. That at offset 0 is what the log begins with anyway.
+    /// Replays the newest snapshot, and returns where it ends. A snapshot at offset 0 is skipped, because the log
+    /// begins with the same records.
     fn snapshot(&mut self, folder: &Path) -> Result<ImageIndex, String> {
         let newest = numbered_files(folder)?.into_iter().rev().find_map(|(next_offset, suffix, path)| {
             let controller_epoch = suffix.strip_prefix('-')?.strip_suffix(".checkpoint")?.parse().ok()?;
@@ -194,7 +196,8 @@ impl Replay {
         Ok(())
     }
 
-    /// The empty name means every topic. A partition without an ISR keeps its ELR: no other replica has everything.
+    /// An empty name means all topics. A partition with an empty ISR keeps its ELR, because no other replica has all
+    /// records.
     fn clear_elr(&mut self, name: &str) {
         let ids = match self.image.topics.by_name(name) {
             Some(topic) => topic.id..=topic.id,

@@ -1,7 +1,7 @@
-//! The records of KRaft's metadata log that matter here, as the schemas of Kafka 4.4 have them (`common/metadata`).
+//! The KRaft metadata records needed for import and export, as defined by Kafka 4.4's schemas (`common/metadata`).
 //!
-//! A value is three unsigned varints (1, the type, the version) and a flexible message. Invariant: a type or version
-//! that is not listed is refused, because it may hold something that must not be lost. Pure.
+//! A value consists of three unsigned varints (1, the type, the version) and a flexible message. Invariant: an unlisted
+//! type or version is rejected, because it may hold something that must not be lost. Pure.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use ottla_coordinator::message::{MessageField, decode_message, encode_message, s
 type Text = Arc<str>;
 type BrokerIds = Vec<i32>;
 
-/// In a `PartitionChangeRecord`: the leader stays.
+/// The value in a `PartitionChangeRecord` for an unchanged leader.
 pub(super) const SAME_LEADER: i32 = -2;
 
-/// Types and newest versions of the records that say nothing of a cluster whose nodes all register anew: those about
-/// brokers, controllers and a finished migration from ZooKeeper, and `NoOpRecord`.
+/// The types and newest versions of records that are irrelevant because all nodes register again: records about
+/// brokers, controllers and a finished ZooKeeper migration, and `NoOpRecord`.
 const SKIPPED: &[(u8, u8)] = &[(0, 4), (1, 0), (7, 0), (8, 0), (17, 3), (20, 0), (21, 0), (27, 0), (29, 0)];
 
 macro_rules! kraft_records {
@@ -28,7 +28,7 @@ macro_rules! kraft_records {
         }
 
         impl KraftRecord {
-            /// Reads the value of a record; `None` if it is of no use.
+            /// Decodes a record's value. Returns `None` for a skipped record type.
             pub(super) fn decode(value: &[u8]) -> Result<Option<KraftRecord>, String> {
                 // All known varints have one byte.
                 let &[1, number, version, ref message @ ..] = value else {

@@ -1,7 +1,7 @@
 //! Writes an image as a snapshot of `__cluster_metadata` (KIP-630).
 //!
-//! Kafka starts from it as a controller does that has fetched a snapshot and no log yet. The bootstrap file would not
-//! do: offsets would begin at 0 again, and Kafka would replace the cluster's `min.insync.replicas`.
+//! Kafka starts from it like a controller that has fetched a snapshot but no log yet. The bootstrap file would not
+//! work: offsets would restart at 0, and Kafka would replace the cluster's `min.insync.replicas`.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -29,7 +29,7 @@ pub(super) const SNAPSHOT_FOOTER: i16 = 4;
 const KRAFT_VERSION: i16 = 5;
 pub(super) const KRAFT_VOTERS: i16 = 6;
 
-/// From this `metadata.version` on (3.7-IV2), a partition names the directories of its replicas.
+/// Since this `metadata.version` (3.7-IV2), a partition record lists the directories of its replicas.
 const DIRECTORIES_SINCE: i16 = 17;
 const BATCH_BYTES: usize = 64 << 10;
 
@@ -124,7 +124,7 @@ pub(super) fn write_snapshot(
     }
     file.append(control_batch(&head, now_ms))?;
     let mut records = image.records();
-    // Kafka wants to know the version before all else.
+    // Kafka requires the metadata version to come first.
     records.sort_by_key(|it| !matches!(it, MetadataRecord::FeatureLevel { name, .. } if name == METADATA_VERSION));
     let has_directories = image.features.level(METADATA_VERSION) >= DIRECTORIES_SINCE;
     let mut batch = BatchBuilder::new(now_ms);
@@ -155,7 +155,7 @@ fn control(kind: i16, message: &impl MessageField) -> (i16, Bytes) {
     (kind, encode_message(message, 0))
 }
 
-/// Kafka's form of a record of a snapshot; `None` for one that it does not have there.
+/// Converts a snapshot record to Kafka's format. Returns `None` for a record that Kafka's snapshots do not contain.
 fn kraft_record(env: &Env, record: MetadataRecord) -> Option<KraftRecord> {
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     Some(match record {

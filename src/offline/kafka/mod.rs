@@ -1,11 +1,12 @@
-//! Apache Kafka's own data directories: `ottla import` reads them, and `ottla export` writes them.
+//! Apache Kafka's data directories: `ottla import` reads them, and `ottla export` writes them.
 //!
-//! Both directions do the same: they read the newest metadata (`metadata_log`, `zookeeper_metadata`), choose one
-//! replica of each partition (`replicas`), copy its batches as they are, and write the metadata of a cluster of one
-//! node (`carried`).
+//! Both directions follow the same steps: they read the newest metadata (`metadata_log`, `zookeeper_metadata`), choose
+//! one replica of each partition (`replicas`), copy its batches unchanged, and write the metadata of a single-node
+//! cluster (`carried`).
 //!
-//! Invariants: a source is only read. A target is marked as unfinished from its first write to its last (`target`), and
-//! no broker starts on it meanwhile. One partition is in memory at a time, and a bounded part of its batches.
+//! Invariants: a source is never modified. A target is marked as unfinished from its first write to its last
+//! (`target`), and no broker starts on it in the meantime. Only one partition is in memory at a time, with a bounded
+//! portion of its batches.
 
 mod batches;
 mod carried;

@@ -1,7 +1,7 @@
-//! Which copy of the metadata counts, and which replica of a partition is copied.
+//! Chooses which copy of the metadata to use, and which replica of each partition to copy.
 //!
 //! Invariant: only a replica that the controller could elect cleanly is chosen, so no committed record is missing.
-//! Replicas are compared by epochs and offsets, never by bytes: each rolls and compacts by itself. Pure.
+//! Replicas are compared by epochs and offsets, never by bytes, because each rolls and compacts independently. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use ottla_base::phrases::counted;
 use ottla_metadata::{ClusterImage, PartitionRegistration};
 
-/// The electable replicas of each partition that are at hand.
+/// The available electable replicas of each partition.
 pub(super) type FoundLogs<L> = BTreeMap<TopicIdPartition, Vec<L>>;
 
-/// The metadata as one node has it.
+/// One node's copy of the metadata.
 pub(super) struct MetadataCopy {
     pub node: BrokerId,
     pub image: ClusterImage,
@@ -23,13 +23,13 @@ pub(super) struct MetadataCopy {
 /// The log of one replica.
 pub(super) trait ReplicaLog {
     fn node(&self) -> BrokerId;
-    /// True if its broker stopped in good order, and so has lost nothing.
+    /// True if the replica's broker shut down cleanly, and so has lost nothing.
     fn is_whole(&self) -> bool;
-    /// Its last leader epoch and its end; `None` if it is damaged. It may have to be read for that.
+    /// The log's last leader epoch and end offset, or `None` if it is damaged. This may require reading the log.
     fn epoch_and_end(&self) -> Option<(LeaderEpoch, Offset)>;
 }
 
-/// The copy that would win an election: that with the highest epoch, and of those the longest.
+/// Returns the copy that would win an election: the longest of those with the highest epoch.
 pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) -> Option<ClusterImage> {
     let newest = copies.iter().max_by_key(|copy| copy.image.index)?;
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
@@ -55,8 +55,8 @@ fn last_leader(partition: &PartitionRegistration) -> Option<BrokerId> {
     partition.leader.or(partition.last_known_elr.first().copied())
 }
 
-/// Takes the best out of electable `logs`: that of the last leader, unless a power cut may have shortened it; then the
-/// one with the highest epoch, and of those the longest.
+/// Removes and returns the best of the electable `logs`. That is the last leader's log, unless a power failure may have
+/// truncated it. Otherwise, it is the longest of those with the highest epoch.
 pub(super) fn take_best<L: ReplicaLog>(partition: &PartitionRegistration, logs: &mut Vec<L>) -> Option<L> {
     let leads = |at: &usize| Some(logs[*at].node()) == last_leader(partition);
     let of_leader: Vec<usize> = (0..logs.len()).filter(|at| leads(at) && logs[*at].is_whole()).collect();
@@ -68,8 +68,8 @@ pub(super) fn take_best<L: ReplicaLog>(partition: &PartitionRegistration, logs: 
     Some(logs.swap_remove(best))
 }
 
-/// Refuses partitions of which no electable replica is `found`, and notes those whose leader is not. The messages name
-/// the `operation` and the `server` that wrote the logs.
+/// Fails for partitions with no electable replica in `found`, and adds a note for those whose leader's replica is
+/// missing. The messages name the `operation` and the `server` that wrote the logs.
 pub(super) fn check_found<L: ReplicaLog>(
     source: &ClusterImage,
     found: &FoundLogs<L>,

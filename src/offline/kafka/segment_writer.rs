@@ -1,7 +1,8 @@
-//! Writes the folder of one partition as Kafka has it.
+//! Writes one partition's directory in Kafka's format.
 //!
-//! Only the segments and the topic's id are written. At its first start Kafka reads them, and builds its indexes,
-//! leader epochs, producers and aborted transactions. Invariant: no segment is larger than these indexes can describe.
+//! Only the segments and the topic ID are written. At its first startup, Kafka reads them and builds its indexes,
+//! leader epochs, producer state and aborted transactions. Invariant: no segment is larger than these indexes can
+//! describe.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -14,7 +15,7 @@ use ottla_config::TopicSettings;
 use ottla_records::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
 
 const BUFFER_BYTES: usize = 256 << 10;
-/// The larger of the entries of the two indexes.
+/// The larger of the two index entry sizes.
 const INDEX_ENTRY_BYTES: i64 = 12;
 
 /// Appends batches, and rolls segments as Kafka would.
@@ -34,7 +35,7 @@ struct OpenSegment {
 }
 
 impl SegmentWriter {
-    /// Creates the folder of a log that starts at `start`.
+    /// Creates the directory for a log that starts at `start`.
     pub(super) fn create(
         folder: PathBuf,
         topic: TopicId,

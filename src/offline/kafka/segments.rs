@@ -1,7 +1,7 @@
-//! Reads the segments of one of Kafka's logs, as its `LogLoader` would find them at a start.
+//! Reads the segments of a Kafka log, as Kafka's `LogLoader` would find them at startup.
 //!
-//! Invariants: what is handed out are whole entries with a right CRC and rising offsets. The first other entry ends the
-//! log if Kafka had not synced it, and is damage if it had.
+//! Invariants: only complete entries with a valid CRC and increasing offsets are returned. The first invalid entry ends
+//! the log if Kafka had not synced it, and counts as corruption if Kafka had.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use ottla_records::{BatchHeader, MAGIC, layout, old_formats};
 /// How much is read at once, unless one entry is larger.
 const WINDOW_BYTES: u64 = 2 << 20;
 
-/// A file of entries, none of them below `base`.
+/// A segment file. None of its entries has an offset below `base`.
 #[derive(Clone, Debug)]
 pub(super) struct SegmentFile {
     pub base: Offset,
@@ -32,7 +32,7 @@ pub(super) struct SegmentReader<'a> {
     /// The first of `segments`, once it is open.
     file: Option<File>,
     position: u64,
-    /// Entries below this offset were on the disk.
+    /// Entries below this offset were synced to disk.
     synced_to: Offset,
     /// The end of the log so far.
     pub end: Offset,
@@ -42,7 +42,8 @@ pub(super) struct SegmentReader<'a> {
     pub torn_bytes: u64,
 }
 
-/// The segments in `folder`, in order, after a compaction that was interrupted is finished or given up.
+/// Returns the segments in `folder`, in order, as they would be after completing or abandoning an interrupted
+/// compaction.
 pub(super) fn segments_in(folder: &Path) -> Result<Vec<SegmentFile>, String> {
     let mut segments = BTreeMap::new();
     let mut swaps = Vec::new();
@@ -80,7 +81,7 @@ pub(super) fn numbered_files(folder: &Path) -> Result<Vec<(Offset, String, PathB
     Ok(files)
 }
 
-/// The segments from the one that would hold `offset`.
+/// Returns the segments starting with the one that would contain `offset`.
 pub(super) fn from_offset(segments: &[SegmentFile], offset: Offset) -> &[SegmentFile] {
     &segments[segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)..]
 }
@@ -124,7 +125,8 @@ impl<'a> SegmentReader<'a> {
         Ok(self)
     }
 
-    /// The next bytes of a segment. They include the first entry, unless that claims more than the file has.
+    /// Reads the next bytes of a segment. They include the whole first entry, unless its declared size exceeds the rest
+    /// of the file.
     fn window(&mut self, segment: &SegmentFile) -> io::Result<Vec<u8>> {
         let mut file = match &self.file {
             Some(file) => file,
@@ -140,7 +142,7 @@ impl<'a> SegmentReader<'a> {
         Ok(window)
     }
 
-    /// Moves the end behind the sound entries at the start of `window`, and returns their bytes.
+    /// Advances the end offset past the valid entries at the start of `window`, and returns their size in bytes.
     fn pass_sound_entries(&mut self, window: &[u8]) -> usize {
         let mut rest = window;
         while let Some((entry, after)) = entry_bytes(rest).and_then(|bytes| rest.split_at_checked(bytes)) {
@@ -156,7 +158,7 @@ impl<'a> SegmentReader<'a> {
     }
 }
 
-/// The size that the entry at the start of `bytes` claims.
+/// The declared size of the entry at the start of `bytes`.
 fn entry_bytes(bytes: &[u8]) -> Option<usize> {
     let length = i32::from_be_bytes(*bytes.get(layout::BATCH_LENGTH..)?.first_chunk()?);
     Some(ENTRY_HEAD_BYTES + usize::try_from(length).ok()?)

@@ -1,7 +1,7 @@
-//! The directories that an import, an export or a restore from the bucket writes.
+//! The target directories of an import, an export, or a restore from the bucket.
 //!
-//! Invariants: a directory is taken only if it is empty, or holds what an unfinished run of the same command left. Its
-//! mark is on the disk before anything else, and is removed after everything else is synced.
+//! Invariants: a directory is used only if it is empty, or holds the leftovers of an unfinished run of the same
+//! command. Its marker is synced to disk before anything else, and is removed after everything else is synced.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,13 +19,14 @@ use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
 use ottla_storage::engine::{EngineOptions, StorageFailure};
 use ottla_storage::survey::UNFINISHED_IMPORT;
 
-/// Batches that may wait for the disk of each target. More would take memory, and keep the disk no busier.
+/// The bytes of batches that may be queued for each target disk. More would use memory without keeping the disk any
+/// busier.
 const WRITE_QUEUE_BYTES: usize = 32 << 20;
 
-/// Says that a run has not finished.
+/// A marker which shows that a run has not finished.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnfinishedMark {
-    /// A file with the ids of all directories of the run: they cannot lose their marks at the same instant.
+    /// A file that lists the IDs of all the run's directories, because their markers cannot be removed atomically.
     Import,
     Export,
 }
@@ -80,7 +81,7 @@ impl UnfinishedMark {
 }
 
 impl TargetDirs {
-    /// Locks, marks and empties the directories, which must have room for about `bytes`.
+    /// Locks, marks and empties the directories, which must have about `bytes` of free space.
     pub(crate) fn take(
         env: &Env,
         transfer: &Transfer<'_>,
@@ -98,7 +99,8 @@ impl TargetDirs {
         // Another run may have finished before the locks were taken.
         mark.check(transfer)?;
         let ids: String = directories.iter().filter_map(|locked| locked.identity.as_ref()).map(id_line).collect();
-        // The first directory comes last: its old mark may be all that vouches for the others.
+        // Handle the first directory last: its old marker may be the only evidence that the others belong to an
+        // unfinished run.
         for LockedDir { path, .. } in directories.iter().rev() {
             mark.write(path, &ids).map_err(at(path))?;
             contents(path, mark).and_then(|old| old.iter().try_for_each(|it| remove(it))).map_err(at(path))?;
@@ -115,7 +117,7 @@ impl TargetDirs {
         Ok(TargetDirs { directories, mark })
     }
 
-    /// Starts the engines, for writing only. Their logs encrypt with `ring`, where they are told to.
+    /// Starts the storage engines, for writing only. Logs that are configured for encryption use `ring`.
     pub(crate) fn open(&self, env: &Env, config: &Config, ring: Option<&KeyRing>) -> Result<Vec<DataDir>, String> {
         env.divide_memory(MemoryShares { write_queue_bytes: WRITE_QUEUE_BYTES, ..env.memory().shares() });
         let direct = config.broker().ottla_direct_io;
@@ -129,7 +131,7 @@ impl TargetDirs {
         if outcome.is_err() { TargetDirs::close(&opened, outcome).map(|()| Vec::new()) } else { Ok(opened) }
     }
 
-    /// Ends the engines, whether or not everything was `written`.
+    /// Closes the storage engines, whether or not everything was `written`.
     pub(crate) fn close<'a>(
         directories: impl IntoIterator<Item = &'a DataDir>,
         written: Result<(), String>,
@@ -137,7 +139,7 @@ impl TargetDirs {
         let mut outcome = written;
         for directory in directories {
             if let Err(why) = &outcome {
-                // A write would wait for space for ever.
+                // Otherwise, a write would wait for free space forever.
                 directory.engine().give_up(StorageFailure(why.clone()));
             }
             directory.engine().close(outcome.is_ok());
@@ -163,7 +165,7 @@ fn id_line(identity: &Identity) -> String {
     format!("directory.id={}\n", identity.directory_id)
 }
 
-/// What is in a directory besides its mark and what is harmless.
+/// Lists a directory's entries, other than its marker and the harmless ones.
 fn contents(path: &Path, mark: UnfinishedMark) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! Imports and exports of directories that are made by hand, as a Kafka leaves them that is killed at a bad moment.
+//! Tests import and export with hand-built directories, like those that Kafka leaves when it is killed at a bad moment.
 //!
 //! The suite `import` in compat-tests does the same with real Kafka.
 

@@ -1,4 +1,4 @@
-//! What an import or an export is given, and what it reports.
+//! The inputs and the report of an import or an export.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -10,22 +10,22 @@ use ottla_base::phrases::{byte_size, counted};
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 
-/// Most things of a kind that a message names.
+/// The maximum number of items that a message lists.
 const LISTED_MAX: usize = 5;
 
 /// The directories to read, and the node that will start on the copy.
 pub struct Transfer<'a> {
     pub sources: Vec<PathBuf>,
-    /// The node's settings. Its `log.dirs` are written.
+    /// The node's configuration. Its `log.dirs` are the target directories.
     pub config: &'a Config,
     /// Where its controller listens: listener, host, port.
     pub endpoints: Vec<(String, String, u16)>,
-    /// The feature levels that this program supports, both ends inclusive.
+    /// The feature levels that Ottla supports, both ends inclusive.
     pub supported: BTreeMap<String, (i16, i16)>,
     pub progress: &'a TransferProgress,
 }
 
-/// Bytes of batches that are copied, and about how many there are.
+/// The bytes of batches copied so far, and the approximate total.
 #[derive(Default)]
 pub struct TransferProgress {
     done: AtomicU64,
@@ -40,7 +40,7 @@ pub struct TransferReport {
     pub bytes: u64,
     /// The most replicas that a partition had in the source.
     pub replication_factor: usize,
-    /// What was left out, as sentences.
+    /// Messages about what was skipped.
     pub notes: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ impl Transfer<'_> {
 }
 
 impl TransferProgress {
-    /// The bytes that are done, and about how many there are in all.
+    /// Returns the bytes copied so far, and the approximate total.
     pub fn read(&self) -> (u64, u64) {
         (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed))
     }
@@ -93,7 +93,7 @@ impl Display for TransferReport {
     }
 }
 
-/// The first of `all`, and how many more there are.
+/// Formats the first few items of `all`, followed by the number of remaining items.
 pub(super) fn listed(all: &[impl Display]) -> String {
     let first = all.iter().take(LISTED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if all.len() > LISTED_MAX { format!("{first} and {} more", all.len() - LISTED_MAX) } else { first }

@@ -1,7 +1,7 @@
-//! Reads the znodes of a ZooKeeper server from its newest sound snapshot, and the transaction logs behind that.
+//! Reads a ZooKeeper server's znodes from its newest valid snapshot and the transaction logs after it.
 //!
-//! A snapshot may already have some of the transactions behind it. Replaying them again gives the same paths and data,
-//! and nothing else is kept. Invariant: a transaction that is missing between two others is an error.
+//! A snapshot may already include some of the later transactions. Replaying them again yields the same paths and data,
+//! and nothing else is kept. Invariant: a gap between two transactions is an error.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,12 +11,12 @@ use bytes::Buf;
 
 use super::transfer::at;
 
-/// The folder of the files, in `dataDir` and in `dataLogDir`.
+/// The subdirectory of `dataDir` and `dataLogDir` that holds the files.
 const FOLDER: &str = "version-2";
-/// What a file has behind its magic: a version, and the id of its database.
+/// The size of the file header after the magic number: a version and the database ID.
 const FILE_HEAD_BYTES: usize = 12;
 const SESSION_BYTES: usize = 12;
-/// What a snapshot has behind the data of a znode: the number of its ACL, and a `StatPersisted`.
+/// The size of what follows a znode's data in a snapshot: its ACL number and a `StatPersisted`.
 const STAT_BYTES: usize = 68;
 
 /// Types of transactions (`ZooDefs.OpCode`): the four that create, and `setData`. Each begins with a path and data.
@@ -25,16 +25,16 @@ const DELETES: [i32; 2] = [2, 20];
 const MULTI: i32 = 14;
 const ERROR: i32 = -1;
 
-/// The data of each znode, by its path. Ephemeral ones stay after their sessions.
+/// The data of each znode, keyed by path. Ephemeral znodes are kept even after their sessions end.
 pub(super) type Znodes = BTreeMap<String, Vec<u8>>;
 
-/// A place in ZooKeeper's serialisation, Jute.
+/// A cursor over data in Jute, ZooKeeper's serialization format.
 struct Jute<'a>(&'a [u8]);
 
-/// The folder with ZooKeeper's files, if `path` is that or has it.
+/// Returns the directory with ZooKeeper's files, if `path` is that directory or contains it.
 pub(super) fn zookeeper_folder(path: &Path) -> Option<PathBuf> {
     let folder = if path.ends_with(FOLDER) { path.to_owned() } else { path.join(FOLDER) };
-    // In a directory of Kafka's it would be a partition of the topic `version`.
+    // In a Kafka log directory, this would be a partition of a topic named `version`.
     (folder.is_dir() && !path.join("meta.properties").exists()).then_some(folder)
 }
 
@@ -62,7 +62,7 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
         while let Some(entry) = rest.log_entry() {
             last = replay(&mut znodes, last, entry).map_err(at(path))?;
         }
-        // ZooKeeper fills its logs with zeros in advance.
+        // ZooKeeper preallocates its logs with zeros.
         if rest.0.iter().any(|byte| *byte != 0) {
             notes.push(format!(
                 "{}: skipped an incomplete write after transaction {last:#x} in the ZooKeeper log",
@@ -73,7 +73,7 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
     Ok(znodes)
 }
 
-/// The files whose names are `prefix` and the id of a transaction, by that id.
+/// Lists the files named `prefix` followed by a transaction ID, sorted by that ID.
 fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, String> {
     let mut files: Vec<(i64, PathBuf)> = Vec::new();
     for folder in folders {
@@ -96,7 +96,7 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
     Ok(files)
 }
 
-/// `None` for a snapshot that is unfinished or damaged, which ZooKeeper passes over too.
+/// Parses a snapshot. Returns `None` if it is incomplete or damaged; ZooKeeper skips such snapshots too.
 fn snapshot(file: &[u8]) -> Option<Znodes> {
     let mut rest = Jute(file.strip_prefix(b"ZKSN")?.get(FILE_HEAD_BYTES..)?);
     for _session in 0..rest.i32()? {
@@ -118,13 +118,13 @@ fn snapshot(file: &[u8]) -> Option<Znodes> {
     (rest.i64()? == adler32(covered)).then_some(znodes)
 }
 
-/// Applies an entry of a log unless it is of the transaction `last` or an earlier one. Returns the last one now.
+/// Applies a log entry unless its transaction ID is `last` or earlier. Returns the new last transaction ID.
 fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, String> {
     let (zxid, kind) = entry.transaction_head().ok_or("malformed transaction")?;
     if zxid <= last {
         return Ok(last);
     }
-    // The upper half is the epoch of the leader, and the lower one counts from 1 in each.
+    // The upper half of the ID is the leader epoch, and the lower half counts from 1 in each epoch.
     if zxid != last + 1 && zxid as u32 != 1 {
         return Err(format!(
             "ZooKeeper transactions between {last:#x} and {zxid:#x} are missing. Specify both dataDir and dataLogDir, \
@@ -160,7 +160,7 @@ pub(super) fn adler32(bytes: &[u8]) -> i64 {
 }
 
 impl<'a> Jute<'a> {
-    /// Reads a checksum, the transaction and a `B`. It stays in place if they are not sound.
+    /// Reads a checksum, the transaction and a `B`. Does not advance if they are invalid.
     fn log_entry(&mut self) -> Option<Jute<'a>> {
         let mut rest = Jute(self.0);
         let checksum = rest.i64()?;

@@ -1,6 +1,7 @@
-//! The metadata of a cluster with ZooKeeper, from its znodes (`ZkData`): what Kafka's migration to KRaft would take.
+//! Builds a ZooKeeper-based cluster's metadata from its znodes (`ZkData`), taking what Kafka's KRaft migration would
+//! take.
 //!
-//! Invariant: a znode of Kafka's that is not understood is an error, because a lost ACL or setting does harm.
+//! Invariant: a Kafka znode that cannot be parsed is an error, because losing an ACL or a setting is harmful.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ use ottla_security::scram::{ScramCredential, ScramMechanism};
 
 /// The `metadata.version` of Kafka 3.9, the last release with ZooKeeper.
 const LAST_WITH_ZOOKEEPER: i16 = 21;
-/// In place of a name: every broker, user, client or address without settings of its own.
+/// The placeholder name for every broker, user, client or address without settings of its own.
 const DEFAULT: &str = "<default>";
 
 /// The znodes of one cluster, which lie below the chroot of its `zookeeper.connect`.
@@ -34,7 +35,7 @@ struct Chroot<'a> {
     notes: &'a mut Vec<String>,
 }
 
-/// The metadata of the cluster with this id. `notes` get what is left out.
+/// Returns the metadata of the cluster with this ID. Anything that is skipped is reported in `notes`.
 pub(super) fn metadata_in(
     env: &Env,
     znodes: &Znodes,
@@ -69,10 +70,10 @@ pub(super) fn metadata_in(
 }
 
 impl Chroot<'_> {
-    /// Adds the records of the znode at the end of these `steps`; `None` if it is malformed.
+    /// Adds the records for the znode whose path components are `steps`. Returns `None` if the znode is malformed.
     fn take(&mut self, steps: &[&str], data: &[u8]) -> Option<()> {
         match *steps {
-            // A znode without data only holds others.
+            // A znode without data is only a parent of other znodes.
             _ if data.is_empty() => {}
             ["brokers", "topics", name] if self.has_topic(name) => self.topic(name, &json(data)?)?,
             ["brokers", "topics", name] => self.notes.push(format!("skipped topic {name}: Kafka was deleting it")),
@@ -100,7 +101,7 @@ impl Chroot<'_> {
     fn topic(&mut self, name: &str, znode: &Value) -> Option<()> {
         let id = match znode.get("topic_id") {
             Some(id) => KafkaUuid::parse(id.as_str()?)?,
-            // Topics have ids from inter.broker.protocol.version 2.8 on.
+            // Topics have IDs only with inter.broker.protocol.version 2.8 or later.
             None => self.env.random_uuid(),
         };
         self.records.push(MetadataRecord::Topic { id, name: name.to_owned() });
@@ -135,7 +136,7 @@ impl Chroot<'_> {
         Some(())
     }
 
-    /// Quotas, and the SCRAM credentials of a user. The names in `parts` are encoded as in a URL.
+    /// Adds quotas, and a user's SCRAM credentials. The names in `parts` are URL-encoded.
     fn client(&mut self, parts: &[(&str, &str)], data: &[u8]) -> Option<()> {
         let decoded = |name: &str| (name != DEFAULT).then(|| percent_decode_str(name).decode_utf8_lossy().into_owned());
         let parts: BTreeMap<_, _> = parts.iter().map(|(kind, name)| ((*kind).to_owned(), decoded(name))).collect();
@@ -215,7 +216,8 @@ fn pattern(how: &str, kind: &str, name: &[&str]) -> Option<ResourcePattern> {
     })
 }
 
-/// ZooKeeper has `TransactionalId` for `TRANSACTIONAL_ID`.
+/// Finds a value by name, ignoring case and underscores, because ZooKeeper stores `TRANSACTIONAL_ID` as
+/// `TransactionalId`.
 fn named<T: Copy>(all: &[T], name: fn(T) -> &'static str, text: &str) -> Option<T> {
     all.iter().copied().find(|it| name(*it).replace('_', "").eq_ignore_ascii_case(text))
 }

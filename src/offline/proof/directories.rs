@@ -1,9 +1,11 @@
-//! The proof for data directories and backups: first the logs of the topic, then every byte of every file.
+//! The erasure proof for data directories and backups. It searches the topic's logs first, then every byte of every
+//! file.
 //!
-//! A plain batch that no row points to does not say whose it was. If it has an erased key, it is a finding unless a log
-//! here still has the same batch, and so is known to be another topic's, or was counted already.
+//! A plaintext batch that no row references does not identify its partition. If it contains an erased key, it is a
+//! finding, unless a log here still has the same batch. In that case, the batch belongs to another topic or was already
+//! counted.
 //!
-//! Only controllers store the names of topics. A log without a known name is searched too, unless its directory has the
+//! Only controllers store topic names. A log without a known name is searched too, unless its directory has the
 //! receipt's topic: that broker knows of the earlier deletion, and has deleted those logs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +29,8 @@ use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
 use ottla_storage::state::LogState;
 
-/// The partitions in which an envelope of another topic of the same name is tried; their number is not recorded.
+/// How many partitions are tried when decrypting a batch of another topic with the same name, whose partition count is
+/// not recorded.
 const NAMESAKE_PARTITIONS_MAX: usize = 10_000;
 const NAME_REMEDY: &str =
     "To resolve topic names, also specify a controller's data directory, or a controller backup taken at the same time";
@@ -45,8 +48,8 @@ struct DirectorySearch<'a> {
     logs: BTreeMap<LogNumber, TopicIdPartition>,
 }
 
-/// Searches the data directories of stopped nodes, or backups, and adds to `read_bytes` as it goes. The error says why
-/// that is not possible.
+/// Searches the data directories of stopped nodes, or backups, and reports progress in `read_bytes`. The error explains
+/// why the search is not possible.
 pub fn prove_directories(
     claim: &ErasureClaim,
     paths: &[PathBuf],
@@ -110,8 +113,8 @@ impl<'a> DirectorySearch<'a> {
         Ok(DirectorySearch { claim, names, path, ring, frozen, logs })
     }
 
-    /// Returns the batches that the logs of the topic have. Adds to `unnamed` the topics without a known name that
-    /// have erased keys.
+    /// Returns the batches found in the topic's logs. Adds to `unnamed` the topics without a known name that contain
+    /// erased keys.
     fn search_logs(&self, proof: &mut Proof, unnamed: &mut BTreeSet<TopicId>) -> Result<BTreeSet<BatchMark>, String> {
         let mut live = BTreeSet::new();
         let has_topic = self.logs.values().any(|id| id.topic == self.claim.topic);
@@ -141,7 +144,7 @@ impl<'a> DirectorySearch<'a> {
         Ok(live)
     }
 
-    /// The erased records in a log.
+    /// Counts the erased records in a log.
     fn search_log(
         &self,
         number: LogNumber,
@@ -203,7 +206,8 @@ impl<'a> DirectorySearch<'a> {
         Ok(())
     }
 
-    /// The erased records in a batch of which the partition is not known. An envelope opens only in its own.
+    /// Counts the erased records in a batch whose partition is unknown. An encrypted batch can be decrypted only for
+    /// its own partition.
     fn count_loose(&self, stored: Bytes) -> u64 {
         let DirectorySearch { claim, names, ring, .. } = *self;
         let Some(key) = envelope::key_id(&stored) else {

@@ -1,7 +1,7 @@
-//! Finds batches in any file, whether or not a row points to them.
+//! Finds batches in any file, whether or not a row references them.
 //!
-//! Every file of the engine stores batches verbatim, so a search needs none of its formats: a batch is wherever a
-//! header stands before as many bytes as it says, with the right CRC. A part of a batch is not found.
+//! All engine files store batches verbatim, so the search does not need to know their formats. A batch is any header
+//! that is followed by as many bytes as it declares, with a valid CRC. Partial batches are not found.
 
 use std::fs::File;
 use std::io;
@@ -17,8 +17,8 @@ const WINDOW_BYTES: usize = 1 << 20;
 /// The bits of a batch's attributes that have a meaning.
 const ATTRIBUTES: i16 = 0x7f;
 
-/// Calls `visit` with each whole batch in a file that begins below the offset `end`, and `passed` with the bytes of the
-/// file as they are read.
+/// Calls `visit` for each complete batch in a file whose base offset is below `end`. Calls `passed` with the number of
+/// bytes read as the search advances.
 pub(super) fn visit_batches(
     path: &Path,
     end: Offset,
@@ -52,7 +52,7 @@ pub(super) fn visit_batches(
     Ok(())
 }
 
-/// Spares the CRC for nearly all bytes that only look like a header.
+/// Avoids the CRC computation for nearly all data that only looks like a header.
 fn is_plausible(header: &BatchHeader, end: Offset) -> bool {
     let counts = 1..=header.last_offset_delta.saturating_add(1);
     (0..end).contains(&header.base_offset)

@@ -1,8 +1,8 @@
-//! `ottla verify --receipt`: does anything that can still be opened hold a record that a job erased?
+//! `ottla verify --receipt`: checks whether any data that is still readable contains a record that a job erased.
 //!
-//! Invariants: nothing is written. Only the receipt says which keys to look for; the metadata of what is examined only
-//! adds other ids of the topic's name. Bytes count as closed only if their key is known to be destroyed; whatever else
-//! cannot be read is a finding.
+//! Invariants: nothing is written. Only the receipt determines which keys to look for; the metadata of the examined
+//! data only adds other topic IDs with the same name. Data counts as permanently unreadable only if its key is known to
+//! be destroyed. Anything else that cannot be read is a finding.
 
 mod directories;
 mod loose_batches;
@@ -21,7 +21,7 @@ use ottla_records::{BatchHeader, Erasure, Erasures, RemovedRecords};
 pub use tier::{prove_tier, tier_keeps_versions};
 use topic_names::{TopicNames, TopicRelation};
 
-/// What a receipt says is gone.
+/// What a receipt claims was erased.
 pub struct ErasureClaim {
     cluster_id: String,
     topic: TopicId,
@@ -29,9 +29,9 @@ pub struct ErasureClaim {
     given_ms: WallMillis,
     /// By partition.
     erasures: Vec<Erasures>,
-    /// Whatever any partition lost, for bytes of which the partition is not known.
+    /// The union of all partitions' erasures, for data whose partition is unknown.
     widest: Erasures,
-    /// The keys at any offset, for other topics of the same name.
+    /// The erased keys at any offset, for other topics with the same name.
     unbounded: Erasures,
     destroyed_keys: Vec<u64>,
 }
@@ -39,18 +39,18 @@ pub struct ErasureClaim {
 /// What was found in data directories, or in the tier.
 #[derive(Default, Debug)]
 pub struct Proof {
-    /// The logs of the topic, also under other ids of its name, or the objects.
+    /// The number of logs searched (including those of other topic IDs with the same name), or of objects searched.
     pub places: u64,
-    /// The batches of the topic that were opened.
+    /// The number of the topic's batches that were read.
     pub opened: u64,
-    /// The batches, or the runs, whose key is destroyed.
+    /// The number of batches or runs whose key was destroyed.
     pub closed: u64,
-    /// What speaks against the receipt.
+    /// Findings that contradict the receipt.
     pub findings: Vec<String>,
 }
 
 impl ErasureClaim {
-    /// The error says why the job of a receipt cannot be proved.
+    /// The error explains why the receipt's job cannot be verified.
     pub fn new(cluster_id: &str, job: &JobDetails) -> Result<ErasureClaim, String> {
         if job.keys == 0 {
             return Err(format!("job {} has no record keys to erase, so there is no erasure to verify", job.id));
@@ -117,8 +117,8 @@ impl ErasureClaim {
         BatchHeader::parse(batch).map_or(true, |it| it.base_timestamp.min(it.max_timestamp) <= self.given_ms)
     }
 
-    /// The outcome of a search. `unnamed` are the topics without a known name that have erased keys; a finding weighs
-    /// more than they do.
+    /// Returns the outcome of a search. `unnamed` are the topics without a known name that contain erased keys. A
+    /// finding takes precedence over them.
     fn conclude(&self, proof: Proof, unnamed: &BTreeSet<TopicId>, remedy: &str) -> Result<Proof, String> {
         match unnamed.first().filter(|_| proof.findings.is_empty()) {
             None => Ok(proof),
@@ -132,7 +132,7 @@ impl ErasureClaim {
 }
 
 impl Proof {
-    /// Notes a place in which there are so many erased `records`.
+    /// Adds a finding if this place contains any erased `records`.
     fn note(&mut self, place: impl std::fmt::Display, records: u64) {
         if records > 0 {
             self.findings.push(format!("{place}: {} still readable", counted(records, "erased record")));

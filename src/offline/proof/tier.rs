@@ -1,6 +1,7 @@
-//! The proof for the tier: every run of the topic in every pack, by the pack's own table, so also the dead ones.
+//! The erasure proof for the tier. It searches all of the topic's runs in every pack, using each pack's own table, so
+//! dead runs are included.
 //!
-//! Restore points supply the names of topics. The runs of a topic that they do not name are searched too.
+//! Restore points supply the topic names. The runs of a topic that they do not name are searched too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,8 +33,8 @@ struct PackProof<'a> {
     unnamed: BTreeSet<TopicId>,
 }
 
-/// Searches the tier that `config` names; `None` if it names none. The cluster may run. Of `bytes`, the first grows by
-/// those of each pack that is done, and the second by those of all.
+/// Searches the tier configured in `config`, or returns `None` if there is none. The cluster may be running. The first
+/// counter grows by the size of each completed pack, and the second by the total size of all packs.
 pub async fn prove_tier(
     env: &Env,
     claim: &ErasureClaim,
@@ -84,8 +85,8 @@ pub async fn prove_tier(
     claim.conclude(search.proof, &search.unnamed, NAME_REMEDY).map(Some)
 }
 
-/// True if the bucket that `config` names may keep old versions of objects, which no proof can read. Fails if the store
-/// does not say.
+/// True if the bucket configured in `config` may keep old object versions, which a proof cannot read. Fails if the
+/// object store does not report this.
 pub async fn tier_keeps_versions(env: &Env, claim: &ErasureClaim, config: &Config) -> Result<bool, String> {
     let Some(bucket) = Bucket::open(env, config)? else { return Ok(false) };
     bucket.below(&claim.cluster_id).patient().keeps_versions().await.map_err(|error| error.to_string())
@@ -105,12 +106,12 @@ async fn topic_names<'a>(claim: &'a ErasureClaim, packs: &Packs) -> Result<Topic
 }
 
 impl PackProof<'_> {
-    /// The erased records in the pack with this table.
+    /// Counts the erased records in the pack with this table.
     async fn pack(&mut self, table: Vec<(TopicIdPartition, Run)>) -> Result<u64, TierError> {
         let mut records = 0;
         for (id, run) in table {
             let relation = self.names.relation(id.topic);
-            // The run of no topic is an index, which holds no records.
+            // A run without a topic is an index, which holds no records.
             if relation == TopicRelation::Unrelated || id.topic.is_zero() {
                 continue;
             }

@@ -1,13 +1,14 @@
-//! Which topic ids a receipt concerns. A job has one id, but its user means the name, which other topics may have had.
+//! Determines which topic IDs a receipt covers. A job has one topic ID, but its user means the topic name, which other
+//! topics may have had.
 //!
-//! Invariant: an id counts as another topic's only if some metadata gives it another name. Pure.
+//! Invariant: an ID counts as unrelated only if some metadata gives it a different name. Pure.
 
 use std::collections::BTreeMap;
 
 use ottla_base::ids::TopicId;
 use ottla_metadata::{ClusterImage, deleted_names, earlier_ids};
 
-/// What the snapshots of version 0.1 call every deleted topic.
+/// The name that version 0.1 snapshots give to every deleted topic.
 const LOST_NAME: &str = "deleted";
 
 /// How a topic id relates to the topic of a receipt.
@@ -24,7 +25,7 @@ pub(super) enum TopicRelation {
     Unnamed,
 }
 
-/// What the metadata that was read says of topic ids.
+/// The relations of topic IDs, according to the metadata read so far.
 pub(super) struct TopicNames<'a> {
     id: TopicId,
     name: &'a str,

@@ -1,6 +1,7 @@
-//! Batches that a response names without holding them, and how they are read again when their turn comes.
+//! Batches that a response refers to without holding them in memory. They are read again when it is time to send them.
 //!
-//! Invariant: a second read gives the same batches or none. It never reads what the first one did not.
+//! Invariant: the second read returns either the same batches or none. It never reads anything that the first one did
+//! not.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,9 @@ use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, BatchSummary};
 use ottla_storage::engine::{IoClass, SummarizedRange, VerifiedBatches};
 
-/// The batches that are read again at once, unless one is larger.
+/// How many bytes of batches are read again at a time, unless a single batch is larger.
 const PIECE_BYTES: u32 = 128 << 10;
-/// By then a client with the default `request.timeout.ms` has given up.
+/// After this time, a client with the default `request.timeout.ms` has given up.
 const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The batches of one partition in one response.
@@ -38,13 +39,14 @@ struct LoggedBatches {
 }
 
 impl DeferredBatches {
-    /// Some of the batches that `partition` has just returned, in their order. `None` if one is not in its log.
+    /// Defers a subset of the batches that `partition` has just returned, in order. `None` if one of them is not in its
+    /// log.
     pub fn of_subset(partition: &Arc<Partition>, batches: &[Bytes]) -> Option<DeferredBatches> {
         let follows = |last: &BatchSummary, next: &BatchHeader| last.next_offset == next.base_offset;
         DeferredBatches::group(partition, BatchSelection::Stored, batches, follows)
     }
 
-    /// All batches that a read with this selection has returned.
+    /// Defers all batches that a read with this selection has returned.
     pub(super) fn of_read(
         partition: &Arc<Partition>,
         selection: BatchSelection,
@@ -61,7 +63,7 @@ impl DeferredBatches {
         deferred
     }
 
-    /// Their size on the wire.
+    /// The size of the batches on the wire.
     pub fn bytes(&self) -> usize {
         self.pieces.iter().map(ResponsePart::bytes).sum()
     }
@@ -75,7 +77,7 @@ impl DeferredBatches {
         let mut deferred = DeferredBatches::default();
         let mut open: Option<BatchSummary> = None;
         for batch in batches {
-            // The empty batch that a consumer gets was made up to span a gap.
+            // An empty batch that a consumer gets was synthesized to span a gap.
             let header = BatchHeader::parse(batch).ok().filter(|_| selection.includes(batch))?;
             if let Some(full) = open.take_if(|open| open.bytes >= PIECE_BYTES || !follows(open, &header)) {
                 deferred.push(partition, selection, full, None);
@@ -135,7 +137,7 @@ impl RecordSource for LoggedBatches {
 
 impl LoggedBatches {
     async fn read(&self, from: Offset, bytes_max: usize, is_follower: bool) -> Result<Read, ErrorCode> {
-        // The first read has decided what the client may see, and whether this replica may serve it.
+        // The first read already decided what the client may see, and whether this replica may serve it.
         let request = ReadRequest {
             from,
             bytes_max,

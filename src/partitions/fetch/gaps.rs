@@ -1,6 +1,6 @@
-//! A consumer's read of a partition in which erasure, compaction or a restore left empty batches.
+//! Consumer reads of a partition in which erasure, compaction or a restore left empty batches.
 //!
-//! Invariants: the result has either only batches with records, as they are stored, or one empty batch that spans the
+//! Invariants: the result is either only batches with records, as they are stored, or one empty batch that spans the
 //! gap from the fetch offset. No record is skipped. A read without empty batches costs one comparison per batch.
 
 use bytes::Bytes;
@@ -11,7 +11,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, gaps};
 
-/// The most reads of one partition in one round. The consumer continues a longer gap with its next fetch.
+/// The maximum number of reads of one partition in one round. The consumer crosses the rest of a longer gap with its
+/// next fetch.
 const READS_MAX: usize = 8;
 
 /// Which batches of a partition a reader gets.
@@ -41,7 +42,7 @@ impl BatchSelection {
     }
 }
 
-/// As [`Partition::read_now`]; also `None` if the read may have found no record.
+/// Like [`Partition::read_now`], but also returns `None` if the read may have found no record.
 fn read_now(partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
     let mut read = match partition.read_now(ask)? {
         Ok(read) if !read.batches.is_empty() => read,
@@ -52,7 +53,7 @@ fn read_now(partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, Err
     has_records.then_some(Ok(read))
 }
 
-/// As [`Partition::read_blocking`], but continues behind reads that find no record.
+/// Like [`Partition::read_blocking`], but continues past reads that find no record.
 fn read_blocking(partition: &Partition, ask: &ReadRequest) -> Result<Read, ErrorCode> {
     read_past_gap(ask, |ask| partition.read_blocking(ask))
 }
@@ -72,7 +73,7 @@ fn read_past_gap(
         let behind = goes_on.then(|| read_stored(&ReadRequest { from: last.next_offset(), ..*ask }));
         match behind {
             Some(Ok(behind)) if !behind.batches.is_empty() => read = behind,
-            // The next fetch begins behind the gap: it gets the error, or waits for the tier.
+            // The next fetch starts after the gap, and will get the error or wait for the tier.
             _ => {
                 let aborted = read.aborted.map(|_| Vec::new());
                 return Ok(Read { batches: vec![gaps::spanning(ask.from, &last)], aborted, ..read });
@@ -90,7 +91,7 @@ fn drop_empty_batches(read: &mut Read) {
     }
 }
 
-/// True if `batches`, none of which is empty, have a record at or behind `from`.
+/// True if `batches`, none of which is empty, contain a record at or after `from`.
 fn has_records_from(batches: &[Bytes], from: Offset) -> bool {
     let Some(header) = sparse_remainder(batches, from) else { return !batches.is_empty() };
     // A batch that cannot be decoded is sent, and the consumer reports it.

@@ -1,4 +1,4 @@
-//! Fetches of a consumer from a leader in memory.
+//! Tests of consumer fetches from an in-memory leader.
 
 use futures_util::FutureExt;
 

@@ -1,4 +1,4 @@
-//! The requests of a follower to its leader: Fetch and ListOffsets.
+//! The requests that a follower sends to its leader: Fetch and ListOffsets.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use ottla_config::BrokerSettings;
 
-/// A version with topic ids, the broker epoch and directory ids. It also has the follower's high watermark, so that the
-/// leader can send a newer one without waiting for records (KIP-1166).
+/// A Fetch version that has topic ids, the broker epoch and directory ids. It also carries the follower's high
+/// watermark, so that the leader can send a newer one without waiting for records (KIP-1166).
 pub(super) const VERSION: i16 = 18;
 
 /// Special timestamps of ListOffsets.
@@ -31,7 +31,7 @@ pub(super) const EARLIEST: i64 = -2;
 pub(super) const EARLIEST_LOCAL: i64 = -4;
 pub(super) const PENDING_UPLOAD: i64 = -6;
 
-/// The version of ListOffsets in which a follower asks for `timestamp`.
+/// The ListOffsets version that a follower uses to query `timestamp`.
 pub(super) fn list_offsets_version(timestamp: i64) -> i16 {
     match timestamp {
         PENDING_UPLOAD => 11,
@@ -40,7 +40,7 @@ pub(super) fn list_offsets_version(timestamp: i64) -> i16 {
     }
 }
 
-/// A leader's answer for one partition.
+/// A leader's response for one partition.
 pub(super) enum LeaderResponse {
     Records(FetchedRecords),
     Diverging(Divergence),
@@ -53,7 +53,8 @@ impl LeaderResponse {
     }
 }
 
-/// A request in a session that waits `wait_max` at most. Its partitions begin after `after`.
+/// Builds a fetch request within a session, which waits for at most `wait_max`. Its partition list starts after
+/// `after`.
 pub(super) fn fetch(
     (settings, wait_max): (&BrokerSettings, Duration),
     replica: (BrokerId, i64),
@@ -80,13 +81,13 @@ pub(super) fn fetch(
         assert!(!session.is_first(), "a leader that may not know durable ends would take the fetch offset for one");
         private_fields::put_durable_ends(&mut request, session.named.iter().map(|(_, at)| at.durable_end));
     } else if session.is_first() {
-        // The empty field asks whether the leader knows it.
+        // An empty field probes whether the leader supports durable end offsets.
         private_fields::put_durable_ends(&mut request, std::iter::empty());
     }
     request
 }
 
-/// A request outside the session that acknowledges the durable ends of `synced`, and fetches nothing.
+/// Builds a request outside the session that acknowledges the durable end offsets of `synced` and fetches nothing.
 pub(super) fn sync_report(replica: (BrokerId, i64), synced: &[(TopicIdPartition, FetchPosition)]) -> FetchRequest {
     let wanted = synced.iter().map(|(id, at)| (*id, fetch_partition(*id, at).with_fetch_offset(at.durable_end)));
     let mut request = of_replica(replica, wanted).with_max_bytes(0).with_session_epoch(-1);
@@ -132,7 +133,7 @@ fn forgotten(ids: &[TopicIdPartition]) -> Vec<ForgottenTopic> {
     topics
 }
 
-/// Splits a response into partitions. Those that it leaves out have no news. The error is that of the session.
+/// Splits a response into partitions. Partitions that it omits are unchanged. An error applies to the whole session.
 pub(super) fn fetched(response: FetchResponse) -> Result<Vec<(TopicIdPartition, LeaderResponse)>, ErrorCode> {
     let code = ErrorCode::from_code(response.error_code);
     if code.is_error() {
@@ -180,7 +181,7 @@ pub(super) fn list_offsets(
     ListOffsetsRequest::default().with_replica_id(WireBrokerId(node.0)).with_topics(vec![topic])
 }
 
-/// The offset in the response to [`list_offsets`], and the field with the producers before it.
+/// The offset in the response to [`list_offsets`], and the field that holds the producer state before that offset.
 pub(super) fn offset(response: ListOffsetsResponse) -> Result<(Offset, Bytes), ErrorCode> {
     let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;

@@ -1,4 +1,4 @@
-//! The partitions of a fetcher that pause after a failure, and until when. Pure.
+//! Tracks which partitions of a fetcher are paused after a failure, and until when. Pure.
 //!
 //! Invariant: a pause ends with the leader epoch in which it began.
 
@@ -24,16 +24,16 @@ struct Pause {
     failures: u32,
     /// `None`: until the next epoch.
     until: Option<Instant>,
-    /// The pause is over, and is kept only to count failures in a row.
+    /// The pause is over. The entry is kept only to count consecutive failures.
     has_ended: bool,
 }
 
-/// The partitions that pause.
+/// The paused partitions.
 #[derive(Default, Debug)]
 pub(super) struct Pauses(BTreeMap<TopicIdPartition, Pause>);
 
 impl Pauses {
-    /// Ends the pauses of partitions that are gone or in another epoch.
+    /// Ends the pauses of partitions that are no longer assigned or are in another epoch.
     pub(super) fn keep<T>(&mut self, partitions: &BTreeMap<TopicIdPartition, (T, LeaderEpoch)>) {
         self.0.retain(|id, pause| partitions.get(id).is_some_and(|(_, epoch)| *epoch == pause.epoch));
     }
@@ -60,7 +60,7 @@ impl Pauses {
         ended
     }
 
-    /// Begins a pause after a failed fetch. True if it was the first failure in a row.
+    /// Starts a pause after a failed fetch. Returns true if this is the first of a series of failures.
     pub(super) fn fail(&mut self, id: TopicIdPartition, epoch: LeaderEpoch, now: Instant, most: Duration) -> bool {
         let failures = self.0.get(&id).map_or(0, |pause| pause.failures) + 1;
         self.0.insert(id, Pause { epoch, failures, until: Some(now + length(failures, most)), has_ended: false });

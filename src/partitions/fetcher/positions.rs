@@ -1,8 +1,8 @@
-//! Which partitions a fetcher asks for, and from where.
+//! Tracks which partitions a fetcher requests, and from which offsets.
 //!
-//! Invariants: only partitions that are *stale* are looked at before a request: those that a response has named, whose
-//! writes or pauses have ended, or that have news of their own. A position lies beyond the durable end only in a
-//! session whose leader has confirmed that it tells the two apart.
+//! Invariants: only *stale* partitions are examined before a request: those that appeared in a response, whose writes
+//! or pauses have ended, or that have changed themselves. A position lies beyond the durable end offset only in a
+//! session whose leader has confirmed that it distinguishes the two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,22 +24,22 @@ pub(super) type FetcherPartitions = BTreeMap<TopicIdPartition, (Arc<Partition>, 
 struct FollowedPartition {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
-    /// Its number in the list of news is its index.
+    /// The partition's number in the change list is its index.
     watch: Option<Arc<ChangeWatch>>,
 }
 
 /// The fetch positions of one fetcher.
 pub(super) struct FetchPositions {
     leader: BrokerId,
-    /// In the order of ids.
+    /// Sorted by id.
     followed: Vec<FollowedPartition>,
     news: Arc<ChangedPartitions>,
     stale: BTreeSet<TopicIdPartition>,
-    /// Partitions that are left out until their disk has written something.
+    /// Partitions that are left out of requests until a write to their disk completes.
     held: BTreeSet<TopicIdPartition>,
     /// The directories that were full at the last update.
     full: BTreeSet<KafkaUuid>,
-    /// Partitions that are fetched only as long as the quota lasts.
+    /// Partitions that are fetched only while the quota is not exceeded.
     throttled: BTreeSet<TopicIdPartition>,
     pub pauses: Pauses,
     pub session: FetchSessionHandler,
@@ -74,17 +74,17 @@ impl FetchPositions {
         self.pauses.keep(partitions);
     }
 
-    /// Has the next update look at a partition.
+    /// Marks a partition to be examined by the next update.
     pub(super) fn mark_stale(&mut self, id: TopicIdPartition) {
         self.stale.insert(id);
     }
 
-    /// True if a partition is left out until a write has ended.
+    /// True if a partition is left out of requests until a write completes.
     pub(super) fn waits_for_disk(&self) -> bool {
         !self.held.is_empty()
     }
 
-    /// Brings the session up to date. Returns how many partitions it has looked at.
+    /// Brings the session up to date. Returns the number of partitions examined.
     pub(super) fn update(&mut self, writes: &FollowerWrites, is_quota_exceeded: bool, now: Instant) -> usize {
         let mut stale = std::mem::take(&mut self.stale);
         stale.extend(self.news.take().into_iter().map(|index| self.followed[index as usize].partition.id()));
@@ -113,7 +113,7 @@ impl FetchPositions {
         stale.len()
     }
 
-    /// Where to fetch a partition; `None` if it is left out.
+    /// The position to fetch a partition from; `None` if it is left out of the request.
     fn position(&mut self, id: TopicIdPartition, writes: &FollowerWrites, now: Instant) -> Option<FetchPosition> {
         let write = writes.of(id);
         let index = self.followed.binary_search_by_key(&id, |followed| followed.partition.id()).ok()?;
@@ -131,7 +131,7 @@ impl FetchPositions {
             self.held.insert(id);
             return None;
         }
-        // The partition's role is changing, or it syncs what this fetcher has not appended.
+        // The partition's role is changing, or it is syncing records that this fetcher did not append.
         if at.is_none() || (is_ahead && write.is_none()) || partition.must_wait_for_quota() {
             self.pauses.briefly(id, *epoch, now);
             return None;

@@ -1,7 +1,8 @@
-//! The follower's half of an incremental fetch session (KIP-227): a request names only the partitions that changed
-//! since the last one. Pure.
+//! The follower side of an incremental fetch session (KIP-227): a request lists only the partitions that changed since
+//! the previous one. Pure.
 //!
-//! Invariant: the leader has `wanted`, but for the partitions in `changed`. After a failure a request names all.
+//! Invariant: the leader's session state equals `wanted`, except for the partitions in `changed`. After a failure, the
+//! next request lists all partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use crate::partition::following::FetchPosition;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::TopicIdPartition;
 
-/// Epoch of a request that asks for a session, with everything in it.
+/// The epoch of a full request, which starts a new session.
 const FIRST_EPOCH: i32 = 0;
 
 /// The session with one leader (Kafka's `FetchSessionHandler`).
@@ -20,30 +21,32 @@ pub(super) struct FetchSessionHandler {
     epoch: i32,
     wanted: BTreeMap<TopicIdPartition, FetchPosition>,
     changed: BTreeSet<TopicIdPartition>,
-    /// The leader has confirmed that it knows durable ends. Another process at its address does not know the session.
+    /// The leader has confirmed that it supports durable end offsets. Another process at its address would not know the
+    /// session.
     knows_durable_ends: bool,
 }
 
-/// What a request says of the session.
+/// The session-related part of a request.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct SessionReference {
     pub id: i32,
     pub epoch: i32,
-    /// Partitions whose positions the leader does not know, in the order of ids.
+    /// Partitions whose positions the leader does not know, sorted by id.
     pub named: Vec<(TopicIdPartition, FetchPosition)>,
     /// Partitions that are not fetched any more.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
 impl SessionReference {
-    /// True if the request asks for a new session.
+    /// True if the request starts a new session.
     pub(super) fn is_first(&self) -> bool {
         self.epoch == FIRST_EPOCH
     }
 }
 
 impl FetchSessionHandler {
-    /// Sets where a partition is fetched from, or that it is not. Not between a request and its response.
+    /// Sets the position that a partition is fetched from, or removes it. Must not be called between a request and its
+    /// response.
     pub(super) fn set(&mut self, id: TopicIdPartition, at: Option<FetchPosition>) {
         let before = match at {
             Some(at) => self.wanted.insert(id, at),

@@ -1,4 +1,4 @@
-//! A fetcher against a leader that speaks Kafka's Fetch and ListOffsets over a network in memory.
+//! Tests of a fetcher against a leader that serves Kafka's Fetch and ListOffsets over an in-memory network.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};

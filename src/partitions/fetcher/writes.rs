@@ -1,10 +1,11 @@
-//! The writes of a fetcher that are not on disk yet, by data directory, and how long the next request waits for them.
+//! Tracks a fetcher's writes that are not yet on disk, per data directory, and how long the next request waits for
+//! them.
 //!
-//! On a fast disk the next request waits for the sync and acknowledges it, as in Kafka, which takes the fewest
-//! requests. On a slow one it leaves at once.
+//! On a fast disk, the next request waits for the sync and acknowledges it, as in Kafka; this needs the fewest
+//! requests. On a slow disk, the request is sent immediately.
 //!
-//! Invariant: nothing is appended to a directory while it has more than its limit to sync, so it has at most that and
-//! one response.
+//! Invariant: nothing is appended to a directory while its unsynced bytes exceed the limit, so they are at most the
+//! limit plus one response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,15 +21,16 @@ use crate::partition::following::{FetchPosition, FollowerError};
 use ottla_base::env::BoxFuture;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 
-/// A directory with more to sync is *full*, until half of this is left. The memory budget may lower it.
+/// A directory with more unsynced bytes than this is *full* until they drop to half of it. The memory budget may lower
+/// the limit.
 const UNSYNCED_BYTES_MAX: usize = 32 << 20;
 /// The writes of one response count as at least this many bytes, which bounds their number.
 const RESPONSE_BYTES_MIN: usize = 64 << 10;
-/// Syncs that take this long on average are worth a request of their own.
+/// Syncs that take this long on average are worth acknowledging in a separate request.
 const SLOW_SYNC: Duration = Duration::from_micros(750);
 /// How long a request waits for a disk that has been fast.
 const FAST_SYNC_TIMEOUT: Duration = Duration::from_millis(5);
-/// How long it waits for any disk if it must not fetch beyond durable ends.
+/// How long a request waits for any disk if it must not fetch beyond the durable end offsets.
 const SYNC_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// What a write means for the next fetch of its partition.
@@ -42,7 +44,7 @@ pub(super) enum WriteKind {
     Exclusive,
 }
 
-/// A write that a leader's answer to the fetch `at` has led to.
+/// A write that results from the leader's response to the fetch `at`.
 pub(super) struct FollowerWrite {
     pub partition: Arc<Partition>,
     pub at: FetchPosition,
@@ -51,7 +53,7 @@ pub(super) struct FollowerWrite {
     pub done: BoxFuture<'static, Result<(), FollowerError>>,
 }
 
-/// A write that has ended.
+/// The outcome of a completed write.
 pub(super) type WriteOutcome = (Arc<Partition>, FetchPosition, Result<(), FollowerError>);
 
 /// The writes of one response to one directory.
@@ -65,9 +67,9 @@ struct ResponseWrites {
 #[derive(Default)]
 struct DirectoryWrites {
     bytes: usize,
-    /// When the writes of each response began, by its number, if a request may wait for them.
+    /// The start time of each response's writes, keyed by response number. Only for writes that a request may wait for.
     begun: BTreeMap<u64, Instant>,
-    /// A moving average of how long they took.
+    /// A moving average of how long those writes took.
     sync_time: Duration,
 }
 
@@ -76,7 +78,7 @@ struct DirectoryWrites {
 pub(super) struct FollowerWrites {
     running: FuturesUnordered<BoxFuture<'static, ResponseWrites>>,
     responses: u64,
-    /// How many writes each partition has, and the kind of its newest.
+    /// The number of pending writes of each partition, and the kind of the newest.
     partitions: BTreeMap<TopicIdPartition, (usize, WriteKind)>,
     directories: BTreeMap<KafkaUuid, DirectoryWrites>,
     full: BTreeSet<KafkaUuid>,
@@ -121,8 +123,8 @@ impl FollowerWrites {
         }
     }
 
-    /// Waits until writes have ended, for ever if there are none, and returns all that have. Loses nothing if it is
-    /// dropped.
+    /// Waits until at least one write has completed (forever if none is pending), and returns all completed writes.
+    /// Cancel safe.
     pub(super) async fn ended(&mut self, now: impl Fn() -> Instant) -> Vec<WriteOutcome> {
         let Some(first) = self.running.next().await else { return std::future::pending().await };
         let now = now();
@@ -153,20 +155,20 @@ impl FollowerWrites {
         ended.outcomes
     }
 
-    /// Until when the next request waits for writes; `None` if it does not. A directory that is late is not waited for
-    /// again before it has caught up.
+    /// The deadline until which the next request waits for writes; `None` if it does not wait. A directory that is late
+    /// is not waited for again until it has caught up.
     pub(super) fn awaited_until(&self, may_fetch_ahead: bool) -> Option<Instant> {
         let timeout = if may_fetch_ahead { FAST_SYNC_TIMEOUT } else { SYNC_TIMEOUT };
         let awaited = self.directories.values().filter(|pending| !may_fetch_ahead || pending.sync_time < SLOW_SYNC);
         awaited.filter_map(|pending| Some(*pending.begun.first_key_value()?.1 + timeout)).max()
     }
 
-    /// The kind of the newest write of a partition that has any.
+    /// The kind of a partition's newest pending write, if any.
     pub(super) fn of(&self, id: TopicIdPartition) -> Option<WriteKind> {
         self.partitions.get(&id).map(|(_, kind)| *kind)
     }
 
-    /// The partitions that have writes.
+    /// The partitions that have pending writes.
     pub(super) fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
         self.partitions.keys().copied()
     }
@@ -176,7 +178,7 @@ impl FollowerWrites {
         !self.full.is_empty() && partition.directory().is_some_and(|id| self.full.contains(&id))
     }
 
-    /// The directories that take no more records.
+    /// The directories that accept no more records.
     pub(super) fn full(&self) -> &BTreeSet<KafkaUuid> {
         &self.full
     }

@@ -1,8 +1,8 @@
-//! Appending to a partition that this broker leads, and the answer to its producer.
+//! Appending to a partition that this broker leads, and acknowledging the append to the producer.
 //!
-//! Invariants: a batch is validated without a lock. Then one lock covers the check of leadership and ISR, the offsets
-//! and the queued write, so none of them can change in between, and the order of offsets is that of the writes. A
-//! refused batch gets no offset.
+//! Invariants: a batch is validated without a lock. Then a single lock covers the leadership and ISR checks, offset
+//! assignment and queuing the write, so none of them can change in between, and writes are in offset order. A rejected
+//! batch is assigned no offset.
 
 use std::mem;
 use std::sync::Arc;
@@ -27,10 +27,10 @@ use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{Appended, Incoming, PartitionLog};
 use ottla_storage::producers::TransactionMarker;
 
-/// Largest batch that an async worker recompresses itself.
+/// The largest batch that an async worker recompresses itself.
 const COMPRESSED_AT_ONCE_BYTES: usize = 64 * 1024;
 
-/// The one policy that refuses a batch.
+/// The error message of the only policy that rejects a batch.
 const MIRRORED: &str =
     "The topic is mirrored from another cluster and is read-only until `ottla cluster-mirrors --stop` is run.";
 
@@ -39,14 +39,14 @@ const MIRRORED: &str =
 pub enum Origin {
     /// A producer: every rule of Produce applies.
     Client,
-    /// A coordinator of this broker, which writes to its internal topic as long as that is led in this epoch.
+    /// A coordinator on this broker, which writes to its internal topic as long as the partition is led in this epoch.
     Coordinator(LeaderEpoch),
 }
 
-/// Which replicas must have a batch before its producer gets an answer.
+/// Which replicas must have a batch before its producer gets a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
-    /// acks=0: there is no answer.
+    /// acks=0: there is no response.
     None,
     /// acks=1
     Leader,
@@ -55,7 +55,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    /// Reads the number in a request.
+    /// Parses the acks value of a request.
     pub fn parse(acks: i16) -> Option<Acks> {
         match acks {
             0 => Some(Acks::None),
@@ -66,12 +66,12 @@ impl Acks {
     }
 }
 
-/// Why an append was refused; no offset was assigned.
+/// Why an append was rejected. No offset was assigned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppendRefused {
     pub code: ErrorCode,
     pub message: String,
-    /// Records at fault: index in the batch and what is wrong with it (KIP-467).
+    /// The invalid records: the index of each in the batch, and what is wrong with it (KIP-467).
     pub records: Vec<(i32, Option<String>)>,
 }
 
@@ -88,7 +88,7 @@ impl From<ProduceRefused> for AppendRefused {
     }
 }
 
-/// A producer's batch in the log, for which the producer expects an answer.
+/// A producer's batch in the log, for which the producer expects a response.
 pub struct Produced {
     partition: Arc<Partition>,
     appended: Appended,
@@ -99,13 +99,13 @@ pub struct Produced {
 struct AckWait {
     reached: OffsetWait,
     acks: Acks,
-    /// The log start or the error, from when the wait has ended.
+    /// The log start offset or the error, set when the wait ends.
     outcome: Option<Result<Offset, ErrorCode>>,
 }
 
 impl AckWait {
-    /// Waits until the producer may be answered: with acks=all, until the in-sync replicas have its batch, else until
-    /// this leader's disk does.
+    /// Waits until the response can be sent to the producer: with acks=all, until the in-sync replicas have its batch;
+    /// otherwise, until the batch is on this leader's disk.
     async fn wait(&mut self, partition: &Partition) {
         if self.outcome.is_none() {
             self.outcome = Some((&mut self.reached).await.and_then(|()| self.acknowledge(partition)));
@@ -130,13 +130,14 @@ impl AckWait {
 }
 
 impl Produced {
-    /// Waits until the producer may be answered. The caller sets the timeout, once for all batches of a request.
+    /// Waits until the response can be sent to the producer. The caller sets the timeout, once for all batches of a
+    /// request.
     pub fn wait(&mut self) -> impl Future<Output = ()> {
         self.wait.wait(&self.partition)
     }
 
-    /// The place of the batch, and the log start. `RequestTimedOut` if the batch is not acknowledged yet; it stays in
-    /// the log.
+    /// The position of the batch, and the log start offset. Returns `RequestTimedOut` if the batch is not acknowledged
+    /// yet; it stays in the log.
     pub fn outcome(self) -> Result<(Appended, Offset), ErrorCode> {
         Ok((self.appended, self.wait.outcome(&self.partition)?))
     }
@@ -148,18 +149,19 @@ struct ValidBatch {
     checked: Checked,
     now_ms: WallMillis,
     chunk_ms_max: i64,
-    /// The base offset of a restored batch: it is refused if the log ends elsewhere.
+    /// The base offset of a restored batch. The batch is rejected if the log ends at a different offset.
     restored_at: Option<Offset>,
 }
 
 impl Partition {
-    /// Appends one batch: refuses it before an offset is assigned, or assigns offsets and queues the write.
-    /// [`Partition::committed`] tells when the in-sync replicas have it.
+    /// Appends one batch: either rejects it before an offset is assigned, or assigns offsets and queues the write.
+    /// [`Partition::committed`] resolves when the in-sync replicas have it.
     pub fn append(self: &Arc<Self>, batch: Bytes, origin: Origin, acks: Acks) -> Result<Appended, AppendRefused> {
         self.append_verified(batch, origin, acks, Verified::Unchecked)
     }
 
-    /// As [`Partition::append`]. A batch that begins a transaction here needs the word of its coordinator.
+    /// Like [`Partition::append`]. A batch that begins a transaction on this partition must be verified by its
+    /// coordinator.
     pub fn append_verified(
         self: &Arc<Self>,
         mut batch: Bytes,
@@ -179,14 +181,14 @@ impl Partition {
     ) -> Result<Appended, AppendRefused> {
         match validated {
             Ok(batch) => self.write(batch, origin, acks, verified),
-            // As in Kafka, an invalid batch is refused as such only by a broker that could append it.
+            // As in Kafka, only a broker that could append the batch rejects it as invalid.
             Err(refused) => {
                 Err(self.check_append(&self.core.lock(), origin, acks).map_or_else(From::from, |_| refused))
             }
         }
     }
 
-    /// Appends a producer's batch. A blocking thread does what takes long: it recompresses large batches, and checks
+    /// Appends a producer's batch. Slow work runs on a blocking thread: recompressing large batches, and validating
     /// those that decode to more than [`DECODED_BYTES_MAX`].
     pub async fn append_produced(
         self: Arc<Self>,
@@ -200,7 +202,7 @@ impl Partition {
         } else {
             let partition = self.clone();
             let append = move || partition.append_verified(batch, Origin::Client, acks, verified);
-            // On the heap: else the future of every produce would have its size.
+            // Boxed, because otherwise the future of every produce request would be this large.
             Box::pin(self.env.blocking(append)).await
         };
         let appended = appended.inspect_err(|refused| {
@@ -215,12 +217,13 @@ impl Partition {
         Ok(Produced { partition: self, appended, wait })
     }
 
-    /// How the topic has keys and values checked against the schema registry; `None` if neither is.
+    /// The topic's strategies for validating keys and values against the schema registry; `None` if neither is
+    /// validated.
     pub fn schema_validation(&self) -> Option<[Option<SubjectStrategy>; 2]> {
         Some(self.settings.load().schema_validation()).filter(|strategies| *strategies != [None; 2])
     }
 
-    /// Refuses a producer's batch that an append would refuse for its format or its size, and appends nothing.
+    /// Rejects a producer's batch if an append would reject it for its format or size. Appends nothing.
     pub async fn check_format(self: &Arc<Self>, batch: &Bytes) -> Result<(), ProduceRefused> {
         let partition = self.clone();
         let batch = batch.clone();
@@ -234,8 +237,8 @@ impl Partition {
         if is_quick { check() } else { self.env.blocking(check).await }
     }
 
-    /// Appends batches from a backup, each only if the log ends where it begins (`OffsetOutOfRange`). The producer's
-    /// answer is that for the last one.
+    /// Appends batches from a backup. Each must begin where the log ends, or it fails with `OffsetOutOfRange`. The
+    /// producer gets the response for the last batch.
     pub async fn append_restored(self: Arc<Self>, batches: Bytes, acks: Acks) -> Result<Produced, AppendRefused> {
         let partition = self.clone();
         let append = move || {
@@ -258,21 +261,22 @@ impl Partition {
         Ok(Produced { partition: self, appended, wait })
     }
 
-    /// Validates a producer's batch, unless that takes too long for an async worker; `batch` is left as it is then.
+    /// Validates a producer's batch, unless that would take too long for an async worker, in which case `batch` is left
+    /// unchanged.
     fn validate_at_once(&self, batch: &mut Bytes) -> Option<Result<ValidBatch, AppendRefused>> {
         let keeps_codec = || self.settings.load().compression_type == CompressionType::Producer;
         if batch.len() > COMPRESSED_AT_ONCE_BYTES && !keeps_codec() {
             return None;
         }
         match self.validate(batch, Origin::Client, DECODED_BYTES_MAX) {
-            // Only decoding tells the size, and the topic may allow more than was tried.
+            // Only decoding reveals the size, and the topic may allow more than the limit that was tried.
             Err(refused) if refused.code == ErrorCode::MessageTooLarge && !batch.is_empty() => None,
             validated => Some(validated),
         }
     }
 
-    /// Checks a batch by the rules of its origin, decoding `decoded_bytes_max` at most. Takes one that passes out of
-    /// `batch`, and recompresses it if the topic asks for that. Takes no lock.
+    /// Validates a batch by the rules of its origin, decoding at most `decoded_bytes_max`. A valid batch is moved out
+    /// of `batch`, and recompressed if the topic requires it. Takes no lock.
     fn validate(
         &self,
         batch: &mut Bytes,
@@ -356,7 +360,7 @@ impl Partition {
         let core = &mut *core;
         let is_open = |log: &PartitionLog| log.producers().has_open_txn(marker.producer_id, marker.producer_epoch);
         if core.mirror != MirrorMode::Off && !core.log.as_ref().is_some_and(is_open) {
-            // A transaction that has added this partition could write nothing to it, and must still be able to end.
+            // A transaction that added this partition could not write to it, but must still be able to end.
             let end = core.high_watermark;
             let append_time_ms = ottla_records::NO_TIMESTAMP;
             let epoch = core.leading()?;
@@ -373,7 +377,7 @@ impl Partition {
         Ok(appended)
     }
 
-    /// What the engine calls when the next `records` of `log` are on disk.
+    /// The callback that the engine invokes when the next `records` records of `log` are on disk.
     pub(super) fn when_written(
         self: &Arc<Self>,
         log: &PartitionLog,
@@ -399,7 +403,8 @@ impl Partition {
     }
 
     /// Resolves when the high watermark is at least `end`, an offset that the log had in `epoch`. Fails if this replica
-    /// stops leading first, or has not led without a break since `epoch`: the log may have other records there now.
+    /// loses leadership first, or has not been leader without interruption since `epoch`: the log may now have other
+    /// records there.
     pub fn committed(&self, epoch: LeaderEpoch, end: Offset) -> OffsetWait {
         let mut core = self.core.lock();
         match core.leading_since(epoch) {

@@ -1,8 +1,8 @@
-//! Compaction of one partition, in steps, while the partition serves clients.
+//! Incremental compaction of one partition, while the partition serves clients.
 //!
-//! Invariants: records are read and chosen without the partition's lock and off the async workers; the lock is held
-//! while one rewritten chunk is queued. A step is on disk before the next one begins, so producers wait for one chunk
-//! at most.
+//! Invariants: records are read and filtered without the partition's lock and off the async workers; the lock is held
+//! only while one rewritten chunk is queued. A step is on disk before the next one begins, so producers wait for at
+//! most one chunk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,21 +27,21 @@ use ottla_storage::retention::Chunk;
 /// Why a compaction ended early.
 #[derive(Debug)]
 pub enum CleaningError {
-    /// The partition is gone, its disk failed, or its policy changed: nothing is wrong with the log.
+    /// The partition was deleted, its disk failed, or its policy changed. Nothing is wrong with the log.
     Aborted,
-    /// The disk has no room for the rewritten batches.
+    /// The disk has no free space for the rewritten batches.
     NoSpace,
     /// The log cannot be compacted, for this reason.
     Uncleanable(String),
 }
 
-/// What could be compacted of a partition, and whether it should be.
+/// The part of a partition that could be compacted, and whether compaction is due.
 #[derive(Clone, Copy, Debug)]
 pub struct Dirty {
     pub dirt: Dirt,
-    /// Its oldest dirty record is older than `max.compaction.lag.ms`: by how much, in milliseconds.
+    /// By how many milliseconds the age of the oldest dirty record exceeds `max.compaction.lag.ms`.
     pub overdue_ms: i64,
-    /// The dirty ratio is above the topic's, or it is overdue.
+    /// The dirty ratio exceeds the topic's threshold, or compaction is overdue.
     pub due: bool,
 }
 
@@ -52,7 +52,7 @@ pub struct PassFigures {
     pub bytes_written: u64,
     /// Bytes on disk that the pass has made obsolete.
     pub bytes_freed: u64,
-    /// How much of the table of keys was in use, from 0 to 1.
+    /// The fraction of the key table that was in use, from 0 to 1.
     pub utilization: f64,
 }
 
@@ -117,7 +117,7 @@ impl Partition {
     }
 
     async fn oldest_on_disk(&self, cold: ColdRead) -> Option<WallMillis> {
-        // The compaction meets the same failure and reports it.
+        // The compaction will hit the same failure and report it.
         self.env.blocking(move || cold.run()).await.ok().and_then(|batches| oldest_ms(&batches))
     }
 
@@ -130,7 +130,7 @@ impl Partition {
         }
     }
 
-    /// Compacts what is dirty now, with `keys` as the table of keys.
+    /// Compacts the part of the log that is dirty now, using `keys` as the key table.
     pub async fn clean(
         self: &Arc<Self>,
         keys: KeyOffsets,
@@ -181,7 +181,7 @@ impl Partition {
         Ok(figures)
     }
 
-    /// Undoes the joining of chunks from the time before the topic was compacted.
+    /// Splits the chunks that were joined before compaction was enabled for the topic.
     async fn split_large_chunks(&self) -> Result<(), CleaningError> {
         let (chunks, log_version) = {
             let core = self.core.lock();
@@ -258,7 +258,7 @@ impl Core {
         self.log.as_mut().filter(|_| self.log_version == log_version).ok_or(CleaningError::Aborted)
     }
 
-    /// The log and its last stable offset; `None` if the partition is gone, its disk failed, or compaction has to
+    /// The log and its last stable offset; `None` if the partition was deleted, its disk failed, or compaction has to
     /// wait for other work.
     fn cleanable(&self) -> Option<(&PartitionLog, Offset)> {
         let log = self.log.as_ref().filter(|log| !log.is_offline() && self.may_run(LogWork::Compaction))?;

@@ -1,8 +1,9 @@
-//! A follower of a compacted partition that finds records missing in what it has yet to fetch.
+//! Handles a follower of a compacted partition that finds gaps in the records that it has yet to fetch.
 //!
-//! Compaction on the leader may have removed tombstones and abort markers there. The follower would keep the deleted
-//! keys, and serve the aborted records as committed. It cannot tell what was removed, so it discards its log. A copy
-//! that began with an empty log has no such keys, so its gaps are expected for as long as it continues from one leader.
+//! Compaction on the leader may have removed tombstones and abort markers there. The follower would then keep the
+//! deleted keys, and serve the aborted records as committed. It cannot determine what was removed, so it discards its
+//! log. A copy that began with an empty log has no such keys, so gaps are expected as long as it continues from the
+//! same leader.
 //!
 //! Invariant: a log is discarded only if it lacks committed records, so its replica is in neither the ISR nor the ELR.
 
@@ -17,21 +18,22 @@ impl Partition {
         is_behind && !self.is_new_copy(&self.core.lock()) && has_gap(at.from, sent)
     }
 
-    /// True if the log is empty, or has been copied from its leader without a long pause since it was.
+    /// True if the log is empty, or has been copied from its leader without a long pause since it was empty.
     pub(super) fn is_new_copy(&self, core: &Core) -> bool {
         let is_empty = core.log.as_ref().is_some_and(|log| log.log_start() == log.log_end());
         is_empty || (core.new_copy_until_ms > 0 && self.now_ms() < core.new_copy_until_ms)
     }
 
-    /// Notes that a new copy has appended records. It ends when the replica joins the ISR, or gets another leader.
+    /// Records that a new copy has appended records. The copy ends when the replica joins the ISR or gets another
+    /// leader.
     pub(super) fn continue_new_copy(&self, core: &mut Core) {
-        // After a pause of `delete.retention.ms`, even the tombstones of keys in the new copy may be gone.
+        // After a pause of `delete.retention.ms`, even the tombstones of keys in the new copy may have been removed.
         let pause_ms_max = self.settings.load().delete_retention_ms.unsigned_abs().max(self.replication.lag_ms_max);
         core.new_copy_until_ms = self.now_ms().saturating_add(pause_ms_max);
     }
 }
 
-/// True if an offset from `from` to the end of the batches has no record. Damaged batches prove nothing.
+/// True if any offset from `from` to the end of the batches has no record. Damaged batches are not evidence of a gap.
 fn has_gap(from: Offset, sent: &FetchedRecords) -> bool {
     let mut next = from;
     for (header, batch) in ottla_records::batches(sent.batches.clone()).map_while(Result::ok) {

@@ -1,7 +1,7 @@
-//! What a partition of a delay topic knows of the delay: its settings, and the records that retention must keep.
+//! The delay state of a partition of a delay topic: its settings, and the records that retention must keep.
 //!
-//! Invariant: retention deletes nothing until the leader's delivery has released it. Followers release nothing, and
-//! follow the leader's log start.
+//! Invariant: retention deletes no record until delivery on the leader has released it. Followers release nothing, and
+//! follow the leader's log start offset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -12,7 +12,7 @@ use ottla_config::queues::DelaySettings;
 
 pub(super) struct DelayHold {
     settings: Arc<DelaySettings>,
-    /// No record before this offset is waiting.
+    /// No record before this offset is waiting for delivery.
     released_to: AtomicI64,
 }
 
@@ -27,7 +27,7 @@ pub fn release_delivered(partition: &Partition, offset: Offset) {
 }
 
 impl Partition {
-    /// Holds all records again, until the delivery releases them.
+    /// Sets the delay settings, and holds all records again until delivery releases them.
     pub(crate) fn configure_delay(&self, settings: Option<&Arc<DelaySettings>>) {
         self.delay.store(settings.map(|it| Arc::new(DelayHold { settings: Arc::clone(it), released_to: 0.into() })));
     }

@@ -1,7 +1,7 @@
 //! Deletion of a log's oldest records: by retention, by DeleteRecords, or because the leader has deleted them.
 //!
-//! Invariant: a new log start is on stable storage before a client or another broker sees it, so no crash takes it
-//! back.
+//! Invariant: a new log start offset is on stable storage before a client or another broker sees it, so no crash can
+//! revert it.
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ use ottla_storage::log::PartitionLog;
 use ottla_storage::retention::RetentionSettings;
 
 impl Partition {
-    /// Raises the log start (DeleteRecords); -1 means the high watermark. Returns the low watermark once every active
-    /// replica has deleted what lies below.
+    /// Advances the log start offset (DeleteRecords); -1 means the high watermark. Returns the low watermark once every
+    /// active replica has deleted the records below it.
     pub async fn delete_records(self: &Arc<Self>, before: Offset) -> Result<Offset, ErrorCode> {
         let may_delete = |core: &Core| core.leading().and_then(|_| core.check_unmirrored());
         may_delete(&self.core.lock())?;
@@ -35,7 +35,7 @@ impl Partition {
                 return Err(ErrorCode::OffsetOutOfRange);
             }
             if core.tier.is_some() && before > core.log_start() {
-                // The partition has just become tiered, so its start has to rise in the manifest first.
+                // The partition has just become tiered, so its start offset must be advanced in the manifest first.
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             let done = self.delete_before(&mut core, before)?;
@@ -50,7 +50,7 @@ impl Partition {
         Ok(low_watermark)
     }
 
-    /// Answers the deletions that every active replica has carried out.
+    /// Completes the deletion requests that every active replica has applied.
     pub(super) fn update_low_watermark(&self, core: &mut Core) {
         let Some(deletions) = core.waiters.as_mut().map(|waiters| &mut waiters.deletions) else { return };
         let (false, Some(log), Some(replicas)) = (deletions.is_empty(), &core.log, &core.replicas) else { return };
@@ -70,8 +70,8 @@ impl Partition {
                 // The engine reports a failure.
                 let _ = log.join_chunks(limits, core.high_watermark);
             }
-            // The batches are read from the disk, so their deletion has to be there, and so has a batch that spans the
-            // log start: a new replica begins with one.
+            // The batches are read from disk, so their deletion must already be on disk. So must a batch that spans the
+            // log start offset; a new replica begins with such a batch.
             let is_on_disk = core.durable_start == log.log_start()
                 && (core.durable_end > log.log_start() || core.durable_end == log.log_end());
             (log.deleted_part().filter(|_| is_on_disk), core.log_version)
@@ -83,7 +83,7 @@ impl Partition {
         let _ = core.log.as_mut().filter(|_| core.log_version == log_version).map(|log| log.erase_before(kept));
     }
 
-    /// The log's number and how long its batches live, if it is in `directory`.
+    /// The log's number and the lifetime of its batches, if the log is in `directory`.
     pub(crate) fn lifetime_in(&self, directory: KafkaUuid) -> Option<(LogNumber, Lifetime)> {
         let number = self.core.lock().log.as_ref().filter(|log| log.directory() == directory)?.number();
         let settings = self.settings();

@@ -1,4 +1,4 @@
-//! Waiting for a write that the engine carries out.
+//! Waiting for the engine to complete a write.
 
 use tokio::sync::oneshot;
 
@@ -8,12 +8,12 @@ use ottla_storage::engine::StorageFailure;
 pub(super) struct DiskWrite(oneshot::Receiver<bool>);
 
 impl DiskWrite {
-    /// Returns what the engine calls when the write is done, and what waits for that.
+    /// Returns the completion callback for the engine, and the handle that waits for it.
     pub(super) fn new() -> (impl FnOnce(Result<(), StorageFailure>) + Send + 'static, DiskWrite) {
         DiskWrite::after(|_| {})
     }
 
-    /// The same; `then` runs before the wait ends.
+    /// Like `new`, but runs `then` before the wait ends.
     pub(super) fn after(
         then: impl FnOnce(&Result<(), StorageFailure>) + Send + 'static,
     ) -> (impl FnOnce(Result<(), StorageFailure>) + Send + 'static, DiskWrite) {

@@ -1,8 +1,8 @@
-//! A partition's part in jobs: it hides erased records at once, and rewrites its log in steps (decision 31).
+//! Applies jobs to a partition: hides erased records immediately, and rewrites the log in steps (decision 31).
 //!
-//! Invariants: reads are filtered until the log has carried out a job, and a follower's appends also until the
-//! job is complete everywhere. A log that lacks an archived job is neither read nor rewritten until that is loaded.
-//! [`super::log_work`] says what other work a pass excludes.
+//! Invariants: reads are filtered until the log has applied a job. A follower's appends are also filtered, until the
+//! job is complete on all replicas. A log that is missing an archived job is neither read nor rewritten until that job
+//! is loaded. [`super::log_work`] defines which other work a pass excludes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,22 +24,22 @@ use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
 /// How a turn of [`Partition::rewrite`] ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RewriteTurn {
-    /// The log is as the jobs and the settings want it.
+    /// The log conforms to the jobs and the settings.
     Done,
-    /// More can be done at once.
+    /// More work can be done immediately.
     More,
     /// The log is moving, being repaired or offline, or its disk hangs.
     Waiting,
 }
 
 impl Partition {
-    /// Takes the jobs of the topic into effect, after its key. Queues the log if it needs a pass or a purge.
-    /// A mirror filters its appends for ever, since its source keeps the records.
+    /// Puts the topic's jobs into effect; called after its key is applied. Queues the log if it needs a pass or a
+    /// purge. A mirror filters its appends forever, since its source keeps the records.
     pub(crate) fn follow_jobs(&self, jobs: &Jobs, is_mirror: bool) {
         let core = &mut *self.core.lock();
         let Some(log) = core.log.as_mut() else { return };
         let goal = goal_of(log, jobs);
-        // A refused write means a failed directory, which the engine has reported.
+        // A rejected write means that the directory has failed, which the engine has reported.
         let _ = log.aim_at(goal);
         let progress = log.rewritten();
         let jobs = &self.with_loaded_jobs(jobs, progress.reached.order);
@@ -57,12 +57,12 @@ impl Partition {
         }
     }
 
-    /// `jobs` with those from the archive that have been loaded for a log which has reached the job `reached`.
+    /// `jobs` plus the archived jobs that have been loaded for a log that has reached the job `reached`.
     fn with_loaded_jobs(&self, jobs: &Jobs, reached: u32) -> Jobs {
         with_archived(jobs, &self.replication.archive.loaded(self.id.topic, reached))
     }
 
-    /// Hides the records of jobs from the archive, which are all that follow the job `after`.
+    /// Hides the records that archived jobs erase. `archived` holds all archived jobs that follow the job `after`.
     pub(crate) fn follow_archived(&self, after: u32, archived: &[Arc<Job>]) {
         let mut core = self.core.lock();
         let Some(reached) = core.log.as_ref().map(|log| log.rewritten().reached.order) else { return };
@@ -77,7 +77,7 @@ impl Partition {
         }
     }
 
-    /// What the passes over the log have reached; `None` without a log.
+    /// The progress of the rewrite passes over the log; `None` without a log.
     pub fn rewritten(&self) -> Option<RewriteProgress> {
         self.core.lock().log.as_ref().map(|log| log.rewritten().clone())
     }
@@ -88,7 +88,7 @@ impl Partition {
         let _ = self.core.lock().log.as_mut().map(PartitionLog::note_purged);
     }
 
-    /// Of a leader: the log end and the epoch that tell the records so far from all later ones.
+    /// On a leader: the log end offset and the epoch that separate the existing records from all later ones.
     pub fn end_for_order(&self) -> Option<(Offset, LeaderEpoch)> {
         let core = self.core.lock();
         let log = core.log.as_ref()?;
@@ -97,8 +97,8 @@ impl Partition {
         Some((log.log_end(), if core.mirror == MirrorMode::Off { own } else { log.epochs().latest().unwrap_or(-1) }))
     }
 
-    /// Goes on with the pass that `jobs` and the settings ask for, by at most `steps` steps of about a megabyte.
-    /// `pause` is told the bytes of each. The jobs must be in effect, and only one task may call this.
+    /// Continues the pass that `jobs` and the settings require, for at most `steps` steps of about a megabyte each.
+    /// `pause` is called with the bytes of each step. The jobs must be in effect, and only one task may call this.
     pub async fn rewrite<F: Future<Output = ()>>(
         self: &Arc<Self>,
         jobs: &Jobs,
@@ -183,7 +183,7 @@ impl Partition {
         Ok(RewriteTurn::More)
     }
 
-    /// Takes erased records out of what was read. It decompresses.
+    /// Removes erased records from the result of a read. Decompresses the batches.
     pub(super) fn filtered(&self, mut read: Read, erasures: &Erasures) -> Result<Read, ErrorCode> {
         erasures.filter_all(&mut read.batches).map_err(|error| {
             tracing::error!(partition = %self.name(), %error, "cannot remove erased records from a batch");
@@ -194,7 +194,7 @@ impl Partition {
 }
 
 impl Core {
-    /// What reads have to leave out, because the log may still have it.
+    /// The erasures that reads must apply, because the log may still contain the erased records.
     pub(super) fn hidden(&self) -> Erasures {
         let Some(newest) = self.erasures.iter().last() else { return Erasures::default() };
         let is_applied = self.log.as_ref().is_some_and(|log| log.rewritten().reached.order >= newest.order);

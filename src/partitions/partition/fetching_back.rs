@@ -1,7 +1,8 @@
-//! Fetching the tier back onto the disk of a replica (`ottla.tier.fetch.back`), from the newest block to the oldest.
+//! Fetches tiered records back onto the disk of a replica (`ottla.tier.fetch.back`), from the newest block to the
+//! oldest.
 //!
-//! Invariants: a block is added only right before the local start, in one write. A follower goes no further back than
-//! its leader, whose local start it follows.
+//! Invariants: a block is added only immediately before the local log start offset, in one write. A follower goes no
+//! further back than its leader, whose local log start offset it follows.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use ottla_storage::log::prepending::EarlierBatches;
 use ottla_storage::log::{Batches, PartitionLog};
 use ottla_tier_format::{AbortedRange, RunHead};
 
-/// The offset right before the local start, if that is to be fetched back.
+/// The offset immediately before the local log start offset, if it should be fetched back.
 pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
     let core = partition.settings.load().ottla_tier_fetch_back.then(|| partition.core.lock())?;
     let remote = core.remote()?;
@@ -32,7 +33,8 @@ pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
 }
 
 impl Partition {
-    /// The run with the next records to fetch back, unless an index lists it, and the local start.
+    /// The run that holds the next records to fetch back (unless it is listed in an index), and the local log start
+    /// offset.
     pub fn next_to_fetch_back(&self) -> Option<(Run, Offset)> {
         let offset = next_offset_to_fetch_back(self)?;
         let core = self.core.lock();
@@ -40,8 +42,8 @@ impl Partition {
         Some((*remote.runs.get(remote.index_of(offset)).filter(|run| run.from <= offset)?, offset + 1))
     }
 
-    /// Puts `batches` of `run`, which stand for `from..to`, before the local log, which starts at `to`. The jobs
-    /// up to `order` were applied to them.
+    /// Prepends `batches` of `run`, which cover `from..to`, to the local log, which starts at `to`. The jobs up to
+    /// `order` have been applied to them.
     pub async fn prepend(
         self: &Arc<Self>,
         (run, head): (&Run, &RunHead),
@@ -63,8 +65,8 @@ impl Partition {
         let later: Vec<_> = aborted.extract_if(.., |it| it.last_offset >= to).collect();
         let measure = move || Ok::<_, StorageFailure>((plan.split_by_marker(later)?, plan.measure()?));
         let ((ended, torn), measured) = self.env.blocking(measure).await.map_err(|_| ErrorCode::KafkaStorageError)?;
-        // A restore or an unclean election has lost their markers. Without one, consumers would also pass over what the
-        // producer has committed since, so these aborted records do not come back.
+        // A restore or an unclean election has lost the markers of these transactions. Without a marker, consumers
+        // would also skip what the producer has committed since, so these aborted records are not fetched back.
         let is_torn = |header: BatchHeader| {
             torn.iter().any(|it| it.producer_id == header.producer_id && it.first_offset < header.next_offset())
         };
@@ -74,7 +76,7 @@ impl Partition {
         let (done, write) = DiskWrite::new();
         {
             let mut core = self.core.lock();
-            // The pass of a newer job may be over by now.
+            // The pass of a newer job may have completed by now.
             let is_clean = self.replication.tier_access().is_some_and(|it| it.metadata.image().orders.latest() == job);
             let is_still = is_clean
                 && core.log_version == version
@@ -98,7 +100,7 @@ impl Partition {
 fn aborted_of(run: &Run, head: &RunHead, range: std::ops::Range<Offset>) -> Vec<AbortedTransaction> {
     let overlapping = head.aborted.iter().filter(|it| it.first_offset < range.end && it.last_offset >= range.start);
     let row = |it: &AbortedRange| {
-        // The list is sorted by first offset, and knows nothing of transactions that begin behind the run.
+        // The list is sorted by first offset, and does not include transactions that begin after the run.
         let still_open = head.aborted.iter().find(|other| other.last_offset > it.last_offset);
         let stable = still_open.map_or(run.to, |other| other.first_offset).min(it.last_offset + 1);
         AbortedTransaction {

@@ -25,7 +25,7 @@ use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan, of_internal_topic};
 use ottla_storage::producers::Producers;
 
-/// What a follower fetches next, and what its fetch says of its log.
+/// Where a follower fetches next, and what its fetch request reports about its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchPosition {
     pub leader: BrokerId,
@@ -54,14 +54,14 @@ pub struct FetchedRecords {
     pub log_start: Offset,
 }
 
-/// Why the answer of a leader was not applied.
+/// Why a leader's response was not applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FollowerError {
-    /// The partition has another role or position by now: nothing is wrong.
+    /// The partition's role or position has changed in the meantime. Nothing is wrong.
     Outdated,
     /// The records are damaged or do not fit the log, for this reason. They are fetched again.
     Invalid(String),
-    /// The disk refuses records.
+    /// The disk rejects records.
     Storage(ErrorCode),
 }
 
@@ -105,7 +105,7 @@ impl Partition {
         self.position_ahead().filter(|at| !at.is_ahead())
     }
 
-    /// The same, also while appends are not on disk.
+    /// Like `fetch_position`, but also available while appends are not yet on disk.
     pub(crate) fn position_ahead(&self) -> Option<FetchPosition> {
         self.core.lock().fetch_position()
     }
@@ -122,7 +122,7 @@ impl Partition {
         self.synced(log_end).await
     }
 
-    /// Committed records that this follower has not fetched; `None` if it does not follow.
+    /// The number of committed records that this follower has not fetched; `None` if it is not a follower.
     pub fn lag(&self) -> Option<i64> {
         let core = self.core.lock();
         let log_end = core.log.as_ref()?.log_end();
@@ -134,7 +134,7 @@ impl Partition {
         is_throttled(named, self.id.partition, self.replication.node)
     }
 
-    /// True if the quota of throttled replicas limits the fetches of this one.
+    /// True if the quota for throttled replicas limits this replica's fetches.
     pub(crate) fn is_throttled_and_behind(&self) -> bool {
         self.is_throttled() && self.lag() != Some(0)
     }
@@ -209,7 +209,7 @@ impl Partition {
         })
     }
 
-    /// Deletes what the leader has deleted, or the source of a mirror.
+    /// Deletes the records that the leader, or the source of a mirror, has deleted.
     pub async fn follow_log_start(self: &Arc<Self>, log_start: Offset) -> Result<(), FollowerError> {
         let of_mirror = |core: &Core| core.tier.as_ref().and_then(|_| core.mirror_position());
         let tiered = of_mirror(&self.core.lock());
@@ -230,8 +230,8 @@ impl Partition {
         done.await.map_err(FollowerError::Storage)
     }
 
-    /// Truncates the log to where it diverges from the leader's: `diverging` is the leader's answer about the epoch of
-    /// the last record here. May take several rounds, each with another fetch.
+    /// Truncates the log to where it diverges from the leader's. `diverging` is the leader's response for the epoch of
+    /// the last local record. May take several rounds, each with another fetch.
     pub async fn truncate_to_divergence(
         self: &Arc<Self>,
         at: &FetchPosition,
@@ -245,7 +245,7 @@ impl Partition {
             match log.epochs().end_offset_for(diverging.epoch, log_end) {
                 (-1, _) => diverging.end_offset.min(log_end),
                 (epoch, end) if epoch == diverging.epoch => end.min(diverging.end_offset).min(log_end),
-                // This log does not have that epoch. The next fetch asks about an older one.
+                // This log does not have that epoch. The next fetch queries an older one.
                 (_, end) => end.min(log_end),
             }
         };
@@ -262,11 +262,12 @@ impl Partition {
             let truncation = {
                 let mut core = self.core.lock();
                 core.check_position(at)?;
-                // A compaction pass that was interrupted has left no mark, but it has used only committed records.
+                // An interrupted compaction pass leaves no record of its progress, but it used only committed records.
                 let may_be_compacted = is_compacted && core.mirror == MirrorMode::Off && to < core.high_watermark;
                 let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
                 if to < log.log_end() && (may_be_compacted || ottla_storage::log::is_compacted_beyond(log, to)) {
-                    // The rest would lack the earlier values of the keys that are dropped, and its source has them.
+                    // The remaining log would lack the earlier values of the truncated keys, which its source still
+                    // has.
                     to = 0;
                 }
                 if to >= log.log_end() {
@@ -316,7 +317,8 @@ impl Partition {
         self.restart_with(at, offset, None).await
     }
 
-    /// The same; with `producers`, the records before `offset` are in the tier, and these wrote them.
+    /// Like `restart_at`. If `producers` is given, the records before `offset` are in the tier, and these producers
+    /// wrote them.
     pub(crate) async fn restart_with(
         self: &Arc<Self>,
         at: &FetchPosition,
@@ -399,7 +401,7 @@ impl Partition {
 
 /// What a truncation has to remove.
 enum Truncation {
-    /// No batches: epochs in which nothing was written.
+    /// No batches, only epochs in which nothing was written.
     EpochsOnly(DiskWrite),
     Batches(TruncationPlan),
     Everything,
@@ -425,7 +427,7 @@ impl Core {
         let from = log.log_end();
         let skips_sync = sabotage::on(sabotage::FollowerAcksUnsynced);
         let durable_end = if skips_sync { from } else { self.acknowledged_end().min(from) };
-        // The high watermark follows the leader's with the sync, so the leader need not send its own again.
+        // The high watermark catches up with the leader's after the sync, so the leader need not send its own again.
         let heard = if durable_end < from { self.leader_high_watermark.min(from) } else { 0 };
         (self.truncations_under_way == 0 || skips_sync).then(|| FetchPosition {
             leader,
@@ -438,7 +440,7 @@ impl Core {
         })
     }
 
-    /// The same for the leader of a mirror, which follows its source.
+    /// The fetch position for the leader of a mirror, which follows its source.
     pub(super) fn mirror_position(&self) -> Option<FetchPosition> {
         let log = self.log.as_ref()?;
         let replicas = self.replicas.as_ref()?;
@@ -462,7 +464,7 @@ impl Core {
         if is_there { Ok(()) } else { Err(FollowerError::Outdated) }
     }
 
-    /// The same for a truncation, which also needs all of the log on disk.
+    /// Like `check_append_position`, for a truncation, which also requires the whole log to be on disk.
     fn check_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
         self.check_append_position(at)?;
         if self.durable_end >= at.from && self.may_run(LogWork::Truncation) {

@@ -1,8 +1,8 @@
-//! A partition as leader: its followers, the ISR, and the high watermark that follows from them.
+//! A partition as leader: its followers, the ISR, and the high watermark that is derived from them.
 //!
-//! Invariants: a leader enters its epoch in the log's history before it appends anything in that epoch. Followers may
-//! fetch records that this leader has not synced yet. For the high watermark, only what it acknowledges itself counts
-//! for the leader.
+//! Invariants: a leader adds its epoch to the log's epoch history before it appends anything in that epoch. Followers
+//! may fetch records that this leader has not synced yet. The leader contributes to the high watermark only what it has
+//! acknowledged itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ pub enum FollowerThrottle {
     Counted,
     /// The quota is used up, and the follower is not in sync: it gets no records now.
     Exceeded,
-    /// The controller moves the partition to the follower, which gets so many bytes now.
+    /// The controller is moving the partition to the follower, which may receive this many bytes now.
     Portion {
         bytes: usize,
         is_counted: bool,
@@ -85,7 +85,7 @@ impl Partition {
                 self.propose_recovered(core);
                 self.update_high_watermark(core);
                 if is_newer {
-                    // A follower that has left the ISR joins it again with a fetch that visits the partition.
+                    // A follower that has left the ISR can rejoin it only through a fetch that visits the partition.
                     core.wake_fetches();
                 }
                 None
@@ -146,8 +146,8 @@ impl Partition {
         decide(&IsrRules { now_ms: self.now_ms(), active: &active, lag_ms_max: self.replication.lag_ms_max, min_isr })
     }
 
-    /// Checks a follower's fetch. With `first`, it also acknowledges everything before its offset. The checks have
-    /// Kafka's order: leader epoch, follower, divergence, offset.
+    /// Validates a follower's fetch. If `first` is set, the fetch also acknowledges everything before its offset. The
+    /// checks are in Kafka's order: leader epoch, follower, divergence, offset.
     pub fn admit_follower(
         &self,
         ask: &ReadRequest,
@@ -222,8 +222,8 @@ impl Partition {
         self.follower_moved(core, fetch.id);
     }
 
-    /// Takes a follower's report that everything before `report.offset` is on its disk. One that a fetch would be
-    /// refused for is ignored: the follower learns of the error from its fetch.
+    /// Handles a follower's report that everything before `report.offset` is on its disk. A report that would be
+    /// rejected as a fetch is ignored: the follower learns of the error from its fetch.
     pub(crate) fn note_follower_sync(&self, ask: &ReadRequest, report: &FollowerFetch) {
         let mut core = self.core.lock();
         let agrees = |planned| !matches!(planned, Planned::Done(Read { diverging: Some(_), .. }));
@@ -235,7 +235,7 @@ impl Partition {
         self.follower_moved(&mut core, report.id);
     }
 
-    /// True if further fetches of follower `id` decide nothing before the partition has news.
+    /// True if further fetches by follower `id` have no effect until the partition changes.
     pub(crate) fn is_level_with(&self, id: BrokerId) -> bool {
         let core = self.core.lock();
         let (Some(log), Some(replicas)) = (&core.log, &core.replicas) else { return false };
@@ -244,7 +244,7 @@ impl Partition {
             && core.waiters.as_ref().is_none_or(|waiters| waiters.deletions.is_empty())
     }
 
-    /// Decides what follows from a new offset of follower `id`.
+    /// Updates the ISR and the watermarks after follower `id` has reported a new offset.
     fn follower_moved(&self, core: &mut Core, id: BrokerId) {
         let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
         let high_watermark = core.high_watermark;
@@ -287,7 +287,7 @@ impl Partition {
             self.replication.queues.isr_changes.add(self.id);
         }
         self.propose_recovered(&mut core);
-        // The high watermark does not wait for a follower outside the ISR that lags by now, or was fenced.
+        // The high watermark does not wait for a follower outside the ISR that is now lagging or was fenced.
         self.update_high_watermark(&mut core);
         self.update_low_watermark(&mut core);
     }
@@ -297,7 +297,7 @@ impl Partition {
         self.core.lock().replicas.as_ref()?.proposal().cloned()
     }
 
-    /// Applies the controller's answer to a proposal. True if the proposal must be sent again.
+    /// Applies the controller's response to a proposal. Returns true if the proposal must be sent again.
     pub fn isr_answered(&self, proposal: &IsrProposal, response: &Altered) -> bool {
         let mut core = self.core.lock();
         let Some(replicas) = &mut core.replicas else { return false };
@@ -321,7 +321,7 @@ impl Partition {
                 );
                 core.wake_end_fetches();
             }
-            // The change has completed a reassignment that leaves this broker out.
+            // The change has completed a reassignment that removes this broker.
             (_, Err(ErrorCode::NewLeaderElected)) => {}
             (ProposalOutcome::Dropped | ProposalOutcome::Unknown, Err(code)) => {
                 figures.failed_isr_updates.fetch_add(1, Ordering::Relaxed);
@@ -333,7 +333,7 @@ impl Partition {
         settled == ProposalOutcome::Retry
     }
 
-    /// True if acks=all can be promised now.
+    /// True if the ISR is currently large enough for acks=all.
     pub(super) fn isr_meets_minimum(&self, core: &Core) -> bool {
         let meets_minimum = |replicas: &Replicas| {
             replicas.is_only_replica() || self.with_isr_rules(|rules| replicas.isr_meets_minimum(rules))

@@ -1,5 +1,5 @@
-//! What a partition remembers while its log moves to another data directory. Few do, so the logs of a move are on the
-//! heap.
+//! The state of a partition while its log moves to another data directory. Few partitions are moving at any time, so
+//! the logs of a move are boxed.
 
 use ottla_base::ids::KafkaUuid;
 use ottla_storage::log::PartitionLog;
@@ -15,9 +15,10 @@ pub(super) struct LogMove {
     pub(super) is_replacement_durable: bool,
     /// The deletion of the replaced log is not on disk yet, or has failed.
     pub(super) is_deletion_pending: bool,
-    /// The log version at which the disk had the copy with the log's producers, and no other log of the partition.
+    /// The log version at which the copy was on disk with the log's producer state, and that disk had no other log of
+    /// the partition.
     pub(super) prepared: Option<u16>,
-    /// A task carries the move out.
+    /// A task is executing the move.
     pub(super) has_mover: bool,
     /// [`LogMove::assigned`] in two fields, which take eight bytes less than an `Option`.
     pub(super) assigned: KafkaUuid,
@@ -50,8 +51,8 @@ impl LogMove {
         self.future.take().into_iter().chain(self.replaced.take()).map(|log| *log)
     }
 
-    /// True if a log in `directory` may note on its disk that it is leaving: one move ends before the next one does
-    /// this, so that a start can find out which log is the last.
+    /// True if a log in `directory` may record on its disk that it is leaving. One move must end before the next one
+    /// records this, so that startup can determine which log is the latest.
     pub(super) fn may_leave(&self, directory: KafkaUuid) -> bool {
         self.replaced.is_none() && !self.is_deletion_pending && self.assigned() == Some(directory)
     }

@@ -1,19 +1,20 @@
-//! The kinds of work that change a log other than at its end, and which of them may run together.
+//! The kinds of work that modify a log other than by appending, and which of them may run concurrently.
 //!
 //! Each kind reads without the partition's lock and then writes under it. There are two ways to keep that safe:
+//!
 //! * A kind *waits* while another one runs ([`LogWork::waits_for`]).
-//! * A kind *interrupts* the others by raising the log version: what they have read is then discarded. All do, except
-//!   compaction and uploads.
+//! * A kind *interrupts* the others by incrementing the log version: what they have read is then discarded. All kinds
+//!   do this, except compaction and uploads.
 
 /// One kind of work on a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LogWork {
     Compaction,
-    /// A pass that erases records or encrypts them again.
+    /// A pass that erases or re-encrypts records.
     Erasure,
     /// The copy to another data directory, until it has replaced the log.
     Move,
-    /// Records from the tier are put before the log start. Uploads only read, and exclude nothing.
+    /// Records from the tier are prepended to the log. Uploads only read, and exclude no other work.
     TierFetchBack,
     /// Damaged batches are replaced.
     Repair,
@@ -33,13 +34,13 @@ impl LogWork {
             (Compaction, Erasure) | (Compaction | Erasure | TierFetchBack | Repair, Repair) => true,
             // The disk still has the batches that are being replaced.
             (Compaction | Move | Truncation, Replacement) => true,
-            // In particular a repair waits for no other kind: they may be unable to finish without it.
+            // In particular, a repair waits for no other kind of work, because they may be unable to finish without it.
             _ => false,
         }
     }
 }
 
-/// The running kinds that the rest of a partition's state does not show.
+/// The kinds of running work that cannot be derived from the rest of a partition's state.
 #[derive(Clone, Copy, Default)]
 pub(super) struct RunningWork(u8);
 

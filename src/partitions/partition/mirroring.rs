@@ -1,8 +1,8 @@
-//! A partition whose leader copies it from another cluster, and its first steps after the stop (decision 28).
+//! A partition whose leader copies it from another cluster, and its first steps after the cutover (decision 28).
 //!
-//! Invariants: until the stop nothing but the source adds an offset, so the logs of all replicas are copies of one
-//! log, with its leader epochs; the partition's own epoch is above these, and in no log. After the stop every new
-//! leader ends what the source has left open, before a client can write.
+//! Invariants: until the cutover, only the source adds offsets, so the logs of all replicas are copies of one log and
+//! carry its leader epochs. The partition's own epoch is higher than these, and appears in no log. After the cutover,
+//! every new leader aborts the transactions that the source left open, before a client can write.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,21 +24,21 @@ use ottla_storage::log::FollowerBatches;
 use ottla_storage::producers::TransactionMarker;
 use ottla_storage::retention::{RetentionSettings, forecast};
 
-/// What the metadata says of a partition's mirror.
+/// The state of a partition's mirror, according to the metadata.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MirrorStanding<'a> {
     Copying {
         is_stopping: bool,
     },
-    /// This cluster has `given` out ids that the source's producers may have too.
+    /// `given` holds the producer ids that this cluster has allocated, which the source's producers may have too.
     Stopped {
         at: PartitionStop,
         given: &'a [Range<ProducerId>],
     },
 }
 
-/// The offsets that retention would delete from a mirror if it had these `settings`, as it will after its stop, and
-/// whether their age and the log's size are each a reason.
+/// The offsets that retention would delete from a mirror if it had these `settings`, as it will after its cutover. Also
+/// returns whether the age limit and the size limit each cause a deletion.
 pub fn retention_forecast(partition: &Partition, settings: &TopicSettings) -> Option<(Range<Offset>, [bool; 2])> {
     let retention_ms = settings.retention_ms;
     let retention_bytes = settings.retention_bytes;
@@ -57,7 +57,7 @@ pub fn retention_forecast(partition: &Partition, settings: &TopicSettings) -> Op
     Some((log.log_start()..end, limits))
 }
 
-/// Of a leader, those of the `replicas` that are not known to end where its log does.
+/// On a leader: those of `replicas` that are not known to have the same log end offset as the leader.
 pub fn unlevel_replicas(partition: &Partition, replicas: &[BrokerId]) -> Vec<BrokerId> {
     let core = partition.core.lock();
     let known = core.replicas.as_ref().zip(core.log.as_ref());
@@ -66,7 +66,7 @@ pub fn unlevel_replicas(partition: &Partition, replicas: &[BrokerId]) -> Vec<Bro
 }
 
 impl Partition {
-    /// As [`Partition::apply_registration`], for a partition that is a mirror or was one.
+    /// Like [`Partition::apply_registration`], for a partition that is or was a mirror.
     pub(crate) fn apply_mirrored(
         self: &Arc<Self>,
         registration: &PartitionRegistration,
@@ -93,7 +93,7 @@ impl Partition {
         self.core.lock().mirror_position()
     }
 
-    /// Of a mirror's leader: where its log ended when it was elected, and the source's epoch at its end.
+    /// On a mirror's leader: its log end offset when it was elected, and the source's epoch at the end of the log.
     pub fn mirrored_epoch(&self) -> Option<(Offset, LeaderEpoch)> {
         let core = self.core.lock();
         let log = core.log.as_ref()?;
@@ -127,8 +127,8 @@ impl Partition {
         Ok(end)
     }
 
-    /// Aborts the transactions that were open at the stop. Then it forgets what the log has learnt from the source of
-    /// producers whose ids are this cluster's too: their new batches would pass for duplicates.
+    /// Aborts the transactions that were open at the cutover. Then discards the producer state from the source for ids
+    /// that this cluster has also allocated, because new batches with those ids would be mistaken for duplicates.
     fn take_over(
         self: &Arc<Self>,
         core: &mut Core,
@@ -139,7 +139,8 @@ impl Partition {
         let chunk_ms_max = chunk_span(&self.settings.load());
         let Some(log) = core.log.as_mut() else { return Ok(()) };
         let log_end = log.log_end();
-        // A forced stop may have noted less than the log had. The epochs know better, until their start is deleted.
+        // A forced cutover may have recorded a lower offset than the log had. The epoch history is more accurate, until
+        // its start is deleted.
         let (_, begun) = log.epochs().end_offset_for(noted.epoch - 1, log_end);
         let stop = if begun > log.log_start() || own == noted.epoch { begun } else { begun.min(noted.offset) };
         let open = log.producers().iter().filter(|(_, it)| it.txn_first_offset.is_some_and(|first| first < stop));

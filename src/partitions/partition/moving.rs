@@ -1,16 +1,16 @@
-//! A partition's move to another data directory of this broker (KIP-113, KIP-858; Kafka's `ReplicaAlterLogDirsThread`
+//! Moving a partition to another data directory of this broker (KIP-113, KIP-858; Kafka's `ReplicaAlterLogDirsThread`
 //! and `Partition.maybeReplaceCurrentWithFutureReplica`).
 //!
 //! Invariants: the log serves clients and followers until its copy, the future log, is complete and replaces it under
-//! the partition's lock. Before that, the log notes on its disk where it goes, so that a start without the other disk
-//! does not take the old log for the partition's. The old log is deleted when the replacement is on disk and the
-//! controller knows the new directory: until then a crash may make it current again. Nothing is compacted during a
-//! move, because the copy would miss it.
+//! the partition's lock. Before that, the log records its destination on its own disk, so that a startup without the
+//! other disk does not mistake the old log for the current one. The old log is deleted once the replacement is on disk
+//! and the controller knows the new directory; until then, a crash may make it current again. Nothing is compacted
+//! during a move, because the copy would miss the change.
 //!
-//! Each disk writes at its own speed, and a start sees what each of them has (`stored_logs`). So a step waits for the
-//! write before it where the two disks together could otherwise be misread. A log notes that it is leaving only when
-//! no other log but its copy can be taken for the partition's, when the log replaced by the move before is gone from
-//! its disk, and when the controller knows where the log is.
+//! Each disk writes at its own speed, and startup sees whatever each of them has (`stored_logs`). So a step waits for
+//! the preceding write wherever the combined state of the two disks could otherwise be misinterpreted. A log records
+//! that it is leaving only when no log other than its copy can be mistaken for the current one, the log replaced by the
+//! previous move has been deleted from its disk, and the controller knows where the log is.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ use ottla_storage::state::LogRole;
 pub struct FutureLog {
     pub directory: KafkaUuid,
     pub bytes: u64,
-    /// Offsets that the copy lacks; negative if the log was truncated.
+    /// The number of offsets that the copy is missing; negative if the log was truncated.
     pub lag: i64,
 }
 
@@ -67,8 +67,9 @@ enum MoveStep {
 }
 
 impl Partition {
-    /// Moves the log to `target`: begins the move, or continues it. A move to another directory is cancelled first. If
-    /// the log is in `target` already, that is all. `may_begin` is the error for a new copy, if none may be made now.
+    /// Starts or continues a move of the log to `target`. A move to a different directory is cancelled first. If the
+    /// log is already in `target`, nothing else happens. `may_begin` holds the error to return if no new copy may be
+    /// started now.
     pub fn move_to(&self, target: &DataDir, may_begin: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
         let mut core = self.core.lock();
         let core = &mut *core;
@@ -100,14 +101,15 @@ impl Partition {
             partition = %self.name(), to = %future.directory(),
             "replica move between log directories cancelled"
         );
-        // If the disk has failed, the next start finds the copy and continues the move.
+        // If the disk has failed, the next startup finds the copy and continues the move.
         let _ = future.destroy();
         if let Some(log) = core.log.as_mut().filter(|log| log.role() != LogRole::Settled) {
             let _ = log.settle(|_| {});
         }
     }
 
-    /// Hosts the logs that a start has found: the partition's own, and the future log or the replaced log of a move.
+    /// Hosts the logs that were found at startup: the partition's own, and the future log or the replaced log of a
+    /// move.
     pub fn host_stored(
         env: &Env,
         replication: &Arc<ReplicationContext>,
@@ -116,7 +118,7 @@ impl Partition {
         settings: Arc<TopicSettings>,
     ) -> Partition {
         if future.is_none() && log.role() != LogRole::Settled {
-            // A refused write means a failed disk, which the engine has reported.
+            // A rejected write means that the disk has failed, which the engine has reported.
             let _ = log.settle(|_| {});
         }
         let partition = Partition::host(env, replication, (log.id(), topic), Some(log), settings);
@@ -148,7 +150,7 @@ impl Partition {
         self.core.lock().moving.assigned()
     }
 
-    /// Notes in which directory the controller believes this replica to be.
+    /// Records the directory in which the controller believes this replica to be.
     pub fn set_assigned_directory(self: &Arc<Self>, directory: KafkaUuid) {
         let mut core = self.core.lock();
         core.moving.assign(directory);
@@ -175,14 +177,15 @@ impl Partition {
         }
     }
 
-    /// The directory of the log, once its disk has the log as the partition's: what the controller may know.
+    /// The log's directory, once that disk has the log as the partition's current one. Only then may it be reported to
+    /// the controller.
     pub fn confirmed_directory(&self) -> Option<KafkaUuid> {
         let core = self.core.lock();
         let here = core.log.as_ref()?.directory();
         (!core.moving.is_replacing()).then_some(here)
     }
 
-    /// True if the partition is to move and no task carries that out yet. The caller then must, with
+    /// True if the partition has a pending move that no task is executing yet. The caller must then execute it with
     /// [`Partition::continue_move`].
     pub fn claim_move(&self) -> bool {
         let moving = &mut self.core.lock().moving;
@@ -191,7 +194,7 @@ impl Partition {
         is_unclaimed
     }
 
-    /// Carries out one step of the move. `replacing` is held while the future log replaces the log. After an error, a
+    /// Executes one step of the move. `replacing` is held while the future log replaces the log. After an error, a
     /// later step may succeed.
     pub async fn continue_move(self: &Arc<Self>, replacing: &Semaphore) -> Result<MoveProgress, String> {
         match self.next_move_step()? {
@@ -258,7 +261,7 @@ impl Partition {
             return adopted.map(|()| MoveStep::Prepare(write, *log_version)).map_err(|failure| failure.0);
         }
         if !moving.may_leave(log.directory()) || *truncations_under_way > 0 {
-            // A truncation is reported by the disk that the log is still on.
+            // The completion of a truncation is reported by the disk that the log is still on.
             return Ok(MoveStep::Nothing(MoveProgress::Waiting));
         }
         if log.role() == (LogRole::Leaving { to }) {
@@ -341,11 +344,12 @@ impl Partition {
             let (done, write) = DiskWrite::after(move |outcome| partition.replacement_written(to, end, outcome));
             future.take_place_of(log, core.high_watermark, done).map_err(|failure| failure.0)?;
             core.moving.replaced = core.moving.future.take();
-            // Until here it was the copy.
+            // Until this swap, `replaced` holds the copy.
             core.moving.replaced.iter_mut().for_each(|future| std::mem::swap(log, future));
             core.moving.is_replacement_durable = false;
             core.moving.has_mover = false;
-            // Only what the new disk has counts from now on. What was committed stays so: the old disk has it.
+            // From now on, only what is on the new disk counts as durable. Committed records stay committed, because
+            // the old disk has them.
             core.durable_end = durable_end;
             core.interrupt_work();
             tracing::info!(partition = %self.name(), %to, end, "replica move between log directories completed");
@@ -357,7 +361,8 @@ impl Partition {
         Ok(MoveProgress::Finished(bytes))
     }
 
-    /// Called when the replacement by a log in `directory` that ends at `end` is on its disk, or has failed.
+    /// Called when the replacement log, which is in `directory` and ends at `end`, is on disk, or when writing it has
+    /// failed.
     fn replacement_written(self: &Arc<Self>, directory: KafkaUuid, end: Offset, outcome: &Result<(), StorageFailure>) {
         if outcome.is_ok() {
             let mut core = self.core.lock();
@@ -369,7 +374,7 @@ impl Partition {
     }
 }
 
-/// Appends copied records to the future log. False if they do not fit its end.
+/// Appends copied records to the future log. Returns false if they do not continue from its end.
 fn append_copied(
     future: &mut PartitionLog,
     log: &PartitionLog,

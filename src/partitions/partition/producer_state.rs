@@ -1,7 +1,7 @@
-//! The producer state of a partition in the memory budget, and its expiry.
+//! Memory budget accounting for a partition's producer state, and the expiry of that state.
 //!
-//! Invariant: the budget is told after every append and expiry. Rarer changes, such as a truncation, are counted with
-//! the next of those.
+//! Invariant: the budget is updated after every append and expiry. Rarer changes, such as a truncation, are accounted
+//! for with the next append or expiry.
 
 use super::{Core, Partition};
 use ottla_base::env::Env;
@@ -23,7 +23,8 @@ impl Drop for Partition {
     }
 }
 
-/// The memory that a batch of the producer would add: none if it is known, or if this broker does not lead.
+/// The memory that a batch from the producer would add; `None` if the producer is known, or if this broker is not the
+/// leader.
 pub fn new_producer_bytes(partition: &Partition, id: ProducerId) -> Option<usize> {
     let core = partition.core.lock();
     let log = core.log.as_ref().filter(|_| core.leading().is_ok())?;
@@ -44,13 +45,13 @@ pub fn is_untouched(partition: &Partition) -> bool {
 }
 
 impl Partition {
-    /// Forgets producers that were idle too long.
+    /// Expires producers that have been idle for too long.
     pub fn forget_producers(&self, idle_ms_max: i64) {
         self.forget_some_producers(idle_ms_max, (ProducerId::MIN, usize::MAX));
     }
 
-    /// The same among a number of producers, from an id on. Returns how many it forgot, and the id with which to
-    /// continue, if any is left.
+    /// Expires idle producers among a limited number of producers, starting at a given id. Returns how many were
+    /// expired, and the id to continue from, if any is left.
     pub(crate) fn forget_some_producers(
         &self,
         idle_ms_max: i64,

@@ -1,8 +1,8 @@
 //! Reading from a partition: records, offsets and timestamps, for leaders and followers alike.
 //!
-//! Invariant: a read returns whole batches as they are stored, below the bound of its isolation. What is in memory is
-//! returned at once; a read from disk holds no lock, and is repeated if the log has moved meanwhile. It ends at
-//! the durable end, so it skips nothing that the engine has yet to write.
+//! Invariant: a read returns whole batches as they are stored, below the bound of its isolation level. What is in
+//! memory is returned immediately. A read from disk holds no lock, and is repeated if the log has moved in the
+//! meantime. It stops at the durable end, so it skips nothing that the engine has yet to write.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub struct ReadRequest {
     pub leader_epoch: LeaderEpoch,
     /// The epoch of the last record the reader has, -1 to skip the check (KIP-595).
     pub last_fetched_epoch: LeaderEpoch,
-    /// Only the leader may answer (KIP-392).
+    /// Only the leader may serve the read (KIP-392).
     pub leader_only: bool,
 }
 
@@ -80,7 +80,8 @@ impl ReadRequest {
     }
 }
 
-/// Where a follower's log diverges from this one: the largest epoch up to its last one, and where that ends here.
+/// Where a follower's log diverges from this one: the largest epoch up to the follower's last epoch, and its end offset
+/// in this log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Divergence {
     pub epoch: LeaderEpoch,
@@ -92,8 +93,8 @@ pub struct Divergence {
 pub struct Read {
     pub batches: Batches,
     pub offsets: LogOffsets,
-    /// Aborted transactions among the records, each with its first offset; `None` unless
-    /// [`Isolation::ReadCommitted`] was asked for.
+    /// Aborted transactions among the records, each with its first offset; `None` unless [`Isolation::ReadCommitted`]
+    /// was requested.
     pub aborted: Option<Vec<(ProducerId, Offset)>>,
     pub diverging: Option<Divergence>,
     /// The replica that a consumer should read from instead (KIP-392).
@@ -111,7 +112,7 @@ impl Read {
         self.batches.iter().map(Bytes::len).sum()
     }
 
-    /// True if the reader must learn of this even if there are no records.
+    /// True if this result must be sent to the reader even if it has no records.
     pub fn is_special(&self) -> bool {
         self.diverging.is_some() || self.preferred_replica.is_some()
     }
@@ -123,20 +124,20 @@ pub struct OffsetReader {
     pub isolation: Isolation,
     /// The leader epoch that it knows, -1 to skip the check (KIP-320).
     pub leader_epoch: LeaderEpoch,
-    /// False for one that compares replicas, which followers answer too.
+    /// False for a reader that compares replicas, which followers also respond to.
     pub leader_only: bool,
 }
 
 /// The part of a read that happens under the partition's lock.
 pub(super) enum Planned {
     Done(Read),
-    /// All but the batches, which are on disk.
+    /// Everything except the batches, which are on disk.
     OnDisk(Read, ColdRead),
-    /// All but the batches, which are only in the tier.
+    /// Everything except the batches, which are only in the tier.
     InTier(Read),
 }
 
-/// The record that a lookup is for.
+/// The record that a timestamp lookup searches for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TimeTarget {
     AtOrAfter(WallMillis),
@@ -151,7 +152,7 @@ impl Partition {
         core.offsets()
     }
 
-    /// The same whatever the role; `None` without a log.
+    /// The log's offsets regardless of this replica's role; `None` without a log.
     pub fn offsets_if_any(&self) -> Option<LogOffsets> {
         self.core.lock().offsets().ok()
     }
@@ -165,8 +166,8 @@ impl Partition {
         Some((core.offsets().ok()?, open.map(|(id, producer)| ActiveProducer::new(id, producer)).collect()))
     }
 
-    /// Reads whole batches below the isolation's bound. Those that have yet to come from the tier are left out; their
-    /// arrival is news.
+    /// Reads whole batches below the isolation level's bound. Batches that have not arrived from the tier yet are left
+    /// out; watchers are woken when they arrive.
     pub async fn read(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
         if let Some(read) = self.read_now(&ask) {
             return read;
@@ -175,7 +176,7 @@ impl Partition {
         Box::pin(self.read_disk(move || partition.read_blocking(&ask))).await?
     }
 
-    /// The plan, and the erasures that the log has yet to carry out.
+    /// The read plan, and the erasures that the log has yet to apply.
     fn plan_read(&self, ask: &ReadRequest) -> Result<(Planned, Erasures), ErrorCode> {
         let mut core = self.core.lock();
         core.check_epoch(ask.leader_epoch, ask.leader_only)?;
@@ -200,7 +201,7 @@ impl Partition {
         Ok((planned, core.hidden()))
     }
 
-    /// Reads from memory; `None` if the disk is needed, or erased records have to be taken out.
+    /// Reads from memory; `None` if the disk is needed, or if erased records have to be removed.
     pub fn read_now(&self, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
         let found = match self.plan_read(ask) {
             Ok((Planned::OnDisk(..), _)) => return None,
@@ -228,7 +229,7 @@ impl Partition {
         let found = (hidden.is_empty() || hidden.end() <= ask.from)
             .then(|| read_verified(&work, valid_for, read.aborted.is_some()))?
             .filter(|found| hidden.is_empty() || hidden.end() <= found.ranges[0].0.base_offset)?;
-        // If the offset has left the disk meanwhile, the read may have passed over it.
+        // If the offset was deleted from the local disk in the meantime, the read may have skipped it.
         let has_left = self.local_start_if_tiered() > local_start.max(ask.from);
         let aborted = read.aborted.as_ref().map(|_| first_offsets(&found.aborted));
         (!has_left).then_some((Read { aborted, ..read }, found.ranges))
@@ -254,8 +255,8 @@ impl Partition {
                         let code = self.unreadable(&failure, ask.from..ask.from + 1);
                         if compares_replicas(ask) { failure.code() } else { code }
                     })?;
-                    // An empty result may mean that the log has moved and was deleted in this directory. And if
-                    // the offset has left the disk meanwhile, the read may have passed over it.
+                    // An empty result may mean that the log has moved and was deleted from this directory. Also, if the
+                    // offset was deleted from the local disk in the meantime, the read may have skipped it.
                     let has_left = self.local_start_if_tiered() > local_start.max(ask.from);
                     if (!batches.is_empty() || self.directory() == directory) && !has_left {
                         return Ok((Read { batches, aborted, ..read }, hidden));
@@ -289,7 +290,7 @@ impl Partition {
         }
     }
 
-    /// True if this replica answers readers: as leader, or as follower if that is allowed.
+    /// True if this replica serves readers: as leader, or as follower if that is allowed.
     pub fn serves(&self, leader_only: bool) -> bool {
         self.core.lock().check_epoch(-1, leader_only).is_ok()
     }
@@ -299,13 +300,14 @@ impl Partition {
         self.core.lock().waiters.get_or_insert_default().fetches.register(wait);
     }
 
-    /// The same, and also with the next append: for fetches up to the log end.
+    /// Like `watch`, but also wakes on the next append. For fetches that read up to the log end.
     pub fn watch_end(&self, wait: &Arc<FetchWait>) {
         self.core.lock().waiters.get_or_insert_default().end_fetches.register(wait);
     }
 
-    /// Puts `number` on the list of a fetch session once, with the next news for a reader of this isolation: a change
-    /// of the high watermark, the log start, the role or the ISR, or a truncation. Up to the log end, so is an append.
+    /// Adds `number` to the list of a fetch session once, on the next change that matters at this isolation level: a
+    /// change of the high watermark, the log start offset, the role or the ISR, or a truncation. For reads up to the
+    /// log end, an append also counts.
     pub fn watch_for(&self, list: &Arc<ChangedPartitions>, number: u64, isolation: Isolation) -> Arc<ChangeWatch> {
         let mut core = self.core.lock();
         core.note_idle_fetches();
@@ -324,7 +326,7 @@ impl Partition {
         core.offsets().is_ok_and(changes)
     }
 
-    /// Start, stable, committed and end offsets, if `reader` may know them.
+    /// Start, stable, committed and end offsets, if this replica may serve them to `reader`.
     pub fn offsets_for(&self, reader: OffsetReader) -> Result<LogOffsets, ErrorCode> {
         let core = self.core.lock();
         core.check_epoch(reader.leader_epoch, reader.leader_only)?;
@@ -399,11 +401,11 @@ impl Partition {
         let core = self.core.lock();
         core.check_epoch(current, true)?;
         if core.awaits_manifest() {
-            // A consumer would take the old end of the log for a truncation.
+            // A consumer would mistake the old log end offset for a truncation.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        // A mirror's own epoch is in no log, nor is one of its source in which nothing was written yet.
+        // A mirror's own epoch is in no log. Neither is an epoch of its source in which nothing has been written yet.
         let is_beyond = log.epochs().latest() < Some(epoch) && core.leading().is_ok_and(|own| epoch <= own);
         if core.mirror != MirrorMode::Off && epoch >= 0 && is_beyond {
             return Ok((epoch, log.log_end()));
@@ -429,7 +431,7 @@ impl Core {
     pub(super) fn plan_read(&self, ask: &ReadRequest) -> Result<Planned, ErrorCode> {
         let mut offsets = self.offsets()?;
         let log_start = offsets.log_start;
-        // Any replica answers the debugging consumer.
+        // Any replica serves the debugging consumer.
         let is_follower = ask.isolation == Isolation::LogEnd && ask.leader_only;
         if is_follower {
             // Followers keep on their disks what the leader keeps on its own.
@@ -459,7 +461,7 @@ impl Core {
             }
         }
         if ask.from < log_start || ask.from > offsets.log_end {
-            // A follower may hear of a new local start before it hears of the upload.
+            // A follower may learn of a new local log start offset before it learns of the upload.
             let may_be_tiered = self.tier.is_some() && self.remote().is_none() && self.leading().is_err();
             return Err(if may_be_tiered { ErrorCode::OffsetNotAvailable } else { ErrorCode::OffsetOutOfRange });
         }
@@ -502,7 +504,7 @@ impl Core {
     }
 }
 
-/// The record with the larger timestamp; of equals, the one with the lower offset.
+/// The record with the larger timestamp; on a tie, the one with the lower offset.
 pub(super) fn later_in_time(one: Option<FoundRecord>, other: Option<FoundRecord>) -> Option<FoundRecord> {
     one.into_iter().chain(other).max_by_key(|it| (it.timestamp, std::cmp::Reverse(it.offset)))
 }

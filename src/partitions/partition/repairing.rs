@@ -1,4 +1,4 @@
-//! A partition's part in the repair of its log: inspecting it, replacing damaged batches, or emptying it.
+//! The partition operations that a log repair uses: inspecting the log, replacing damaged batches, or emptying the log.
 //!
 //! Invariant: a step is applied only if the log has not been truncated, compacted or moved since the repair began.
 
@@ -18,7 +18,7 @@ use ottla_storage::keys::LogNumber;
 use ottla_storage::log::repairing::{DamagedExtent, LogSnapshot, claim_space};
 use ottla_storage::producers::Producers;
 
-/// How long a background writer waits for free space, and how often it asks.
+/// How long a background writer waits for free space, and how often it checks.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(30);
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -32,7 +32,7 @@ pub(crate) struct LogRepair {
 }
 
 impl Partition {
-    /// `None` if the log is gone or offline.
+    /// Begins a repair; `None` if the log was deleted or is offline.
     pub(crate) fn begin_repair(self: &Arc<Self>) -> Option<LogRepair> {
         let mut core = self.core.lock();
         if core.log.as_ref().is_none_or(|log| log.is_offline()) || !core.may_run(LogWork::Repair) {
@@ -47,12 +47,13 @@ impl Partition {
         self.core.lock().log.as_ref().filter(|log| log.directory() == directory).map(|log| log.number())
     }
 
-    /// Has these offsets inspected, because background work could not read them.
+    /// Schedules these offsets for inspection, because background work could not read them.
     pub(super) fn suspect(&self, offsets: Range<Offset>) {
         self.replication.health.suspect(self.id, offsets);
     }
 
-    /// Waits until `bytes` are reserved on the disk of the log. False if that takes too long, or the log is gone.
+    /// Waits until `bytes` are reserved on the log's disk. Returns false if that takes too long, or if the log was
+    /// deleted.
     pub(super) async fn claim_space(&self, bytes: u64) -> bool {
         let deadline = self.env.now() + SPACE_TIMEOUT;
         loop {
@@ -92,7 +93,7 @@ impl LogRepair {
         self.partition.env.blocking(move || read(&snapshot)).await
     }
 
-    /// The damaged extents among the `suspects`, each with the offsets of it that are not deleted.
+    /// The damaged extents among the `suspects`, each with the range of its offsets that are not deleted.
     pub(crate) async fn inspect(
         &self,
         suspects: Vec<Range<Offset>>,
@@ -104,7 +105,7 @@ impl LogRepair {
         .await
     }
 
-    /// Puts the `batches` of another replica in the place of `extent`. False if they do not fit this log.
+    /// Replaces `extent` with the `batches` of another replica. Returns false if they do not match this log.
     pub(crate) async fn replace(&self, extent: &DamagedExtent, mut batches: Vec<Bytes>) -> Result<bool, String> {
         let extent = extent.clone();
         let is_compacted = self.partition.settings().cleanup_policy.compact;
@@ -116,7 +117,7 @@ impl LogRepair {
         .await
     }
 
-    /// Gives up the records of `extent`.
+    /// Skips the records of `extent`, accepting their loss.
     pub(crate) async fn skip(&self, extent: &DamagedExtent) -> Result<(), String> {
         let extent = extent.clone();
         let now_ms = self.partition.env.wall_ms();
@@ -139,7 +140,8 @@ impl LogRepair {
         if write.succeeded().await { Ok(true) } else { Err("the data directory is offline".into()) }
     }
 
-    /// Deletes the local records before `end` if this replica leads and the tier has them. False if it has not.
+    /// Deletes the local records before `end` if this replica is the leader and the tier has them. Returns false
+    /// otherwise.
     pub(crate) async fn leave_to_tier(&self, end: Offset) -> bool {
         let deleted = {
             let mut core = self.partition.core.lock();

@@ -23,7 +23,7 @@ impl Core {
         !kinds.any(|(kind, is_running)| is_running && work.waits_for(kind))
     }
 
-    /// Discards what other work has read from the log.
+    /// Invalidates what other work has read from the log.
     pub(super) fn interrupt_work(&mut self) {
         self.log_version = self.log_version.wrapping_add(1);
     }
@@ -42,7 +42,7 @@ impl Partition {
         WorkGuard { partition: self.clone(), work }
     }
 
-    /// As [`DiskWrite::new`], for a write that replaces batches.
+    /// Like [`DiskWrite::new`], for a write that replaces batches.
     pub(super) fn replacement_write(
         self: &Arc<Self>,
     ) -> (impl FnOnce(Result<(), StorageFailure>) + Send + use<>, DiskWrite) {

@@ -1,5 +1,5 @@
-//! Three replicas of a partition: what is committed, how the ISR changes, what a new leader keeps and an old one
-//! truncates.
+//! Tests with three replicas of a partition: what is committed, how the ISR changes, what a new leader keeps and what
+//! an old leader truncates.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Reading the part of a partition that is only in the tier: records, and offsets by timestamp.
 //!
-//! Invariant: a bucket that is slow, away or damaged gives no records or a retriable error, and never an offset out of
-//! range, at which a consumer would skip.
+//! Invariant: a bucket that is slow, unavailable or damaged yields no records or a retriable error. It never yields an
+//! offset-out-of-range error, which would make a consumer skip records.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -23,7 +23,7 @@ use ottla_tier_format::{Packs, RunQuery, Tier, TierError, TierRead, TierReading,
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Partition {
-    /// Adds to `read` what the tier has in memory for `ask`, and gives the erasures that must still be applied to it.
+    /// Adds to `read` what the tier has in memory for `ask`, and returns the erasures that must still be applied to it.
     pub(super) fn read_tier(&self, read: Read, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         let now_ms = self.env.wall_ms() as u64;
@@ -37,7 +37,7 @@ impl Partition {
         Ok((read, erasures))
     }
 
-    /// Reads batches again that the quota has counted. Waits while the bucket is unavailable.
+    /// Rereads batches that were already counted against the quota. Waits while the bucket is unavailable.
     pub(crate) async fn reread_tier(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
         loop {
             self.wait_for_tier(ask.from, Duration::ZERO).await;
@@ -56,7 +56,7 @@ impl Partition {
 
     fn take_from_tier(&self, read: Read, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
-        // Which jobs a run still lacks follows from the image that names the run.
+        // The jobs that a run has yet to apply are determined by the image that lists the run.
         let image = access.metadata.image();
         let found = match self.query_tier(&image, ask, read.offsets.bound(ask.isolation)) {
             TierRead::Ready(found) => found,
@@ -72,8 +72,8 @@ impl Partition {
         Ok((read, if erasures.end() > ask.from { erasures } else { Erasures::default() }))
     }
 
-    /// Waits until the batch with `from` has come from the bucket, for `remote.fetch.max.wait.ms` at most, unless the
-    /// reader would wait so long anyway.
+    /// Waits until the batch containing `from` has arrived from the bucket, for at most `remote.fetch.max.wait.ms`,
+    /// unless the reader would wait that long anyway.
     pub(crate) async fn wait_for_tier(&self, from: Offset, waits_anyway: Duration) {
         let Some(access) = self.replication.tier_access() else { return };
         let wait_max = Duration::from_millis(access.config.load().broker().remote_fetch_max_wait_ms.max(0) as u64);
@@ -93,7 +93,8 @@ impl Partition {
         self.env.timeout(wait_max, arrived).await;
     }
 
-    /// As [`Partition::read`], but waits for the tier, as long as this broker leads and the bucket is away.
+    /// Like [`Partition::read`], but waits for the tier as long as this broker is the leader and the bucket is
+    /// unavailable.
     pub async fn read_from_either_tier(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
         loop {
             self.wait_for_tier(ask.from, Duration::ZERO).await;
@@ -106,7 +107,7 @@ impl Partition {
         }
     }
 
-    /// Where the log on the disk starts; -1 on a broker without a tier, whose readers need not know.
+    /// The local log start offset; -1 on a broker without a tier, whose readers do not need it.
     pub(super) fn local_start_if_tiered(&self) -> Offset {
         self.replication.tier().and_then(|_| Some(self.core.lock().log.as_ref()?.log_start())).unwrap_or(-1)
     }
@@ -135,7 +136,7 @@ impl Partition {
 
     fn query_tier(&self, image: &ClusterImage, ask: &ReadRequest, up_to: Offset) -> TierRead {
         let Some(access) = self.replication.tier_access() else { return TierRead::Unreadable };
-        // The partition hears of a new log start a moment later, and then wakes its readers.
+        // The partition learns of a new log start offset a moment later, and then wakes its readers.
         let has_offset = |log: &&RemoteLog| (log.start..log.end).contains(&ask.from);
         let Some(log) = image.tier.tiered(self.id).filter(has_offset) else { return TierRead::Pending };
         let partition = self.core.lock().tier.as_ref().map_or_else(Weak::new, |state| state.partition.clone());
@@ -149,8 +150,8 @@ impl Partition {
         }
     }
 
-    /// Looks a record up in the runs that begin below `local_start`. It may find one behind that offset. For the
-    /// largest timestamp it reads only the runs that can beat the `local` record.
+    /// Looks up a record in the runs that begin below `local_start`. It may find one beyond that offset. When searching
+    /// for the largest timestamp, it reads only the runs that can beat the `local` record.
     pub(super) async fn look_up_in_tier(
         &self,
         local_start: Offset,
@@ -194,7 +195,7 @@ impl Partition {
                 _ => self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await,
             };
         };
-        // The bound of the span finds the largest timestamp at once, unless that record was deleted.
+        // The span's timestamp bound locates the largest timestamp directly, unless that record was deleted.
         for bound in [span.max_timestamp, 0].into_iter().skip(usize::from(target != TimeTarget::Largest)) {
             let mut offset = remote.start;
             while offset < span.to.min(local_start)
@@ -212,7 +213,7 @@ impl Partition {
         self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await
     }
 
-    /// The better of `best` and the wanted record among those `runs` that overlap `offsets`.
+    /// The better of `best` and the target record in those `runs` that overlap `offsets`.
     async fn search_runs(
         &self,
         packs: &Packs,
@@ -233,7 +234,7 @@ impl Partition {
         Ok(best)
     }
 
-    /// The wanted record of a run among those from `start` on, if its timestamp is at `least` this.
+    /// The target record of a run, searching from `start`, if its timestamp is at least `least`.
     async fn search_run(
         &self,
         packs: &Packs,

@@ -1,9 +1,10 @@
-//! A partition whose older records are in the tier: where it starts, and what may leave the disk.
+//! A partition whose older records are in the tier: where it starts, and what may be deleted from the local disk.
 //!
-//! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the manifest's. The leader drops
-//! local batches only below an end that it has read from the committed manifest, and followers only what the leader has
-//! dropped. The log start rises in the manifest first. The tier never forks: a leader whose log lacks its end starts
-//! empty there. Offsets that are in neither place are an error, and are never skipped.
+//! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the one in the manifest. The leader
+//! deletes local batches only below a tier end that it has read from the committed manifest, and followers delete only
+//! what the leader has deleted. The log start advances in the manifest first. The tier never diverges: a leader whose
+//! log does not reach the end of the tier restarts there with an empty log. Offsets that are in neither place are an
+//! error, and are never skipped.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,10 +31,10 @@ pub struct TierFigures {
     pub tier_end: Offset,
     pub tier_bytes: u64,
     pub runs: usize,
-    /// Local bytes behind the end of the tier, and their chunks; none while uploads are switched off.
+    /// The local bytes beyond the end of the tier, and their number of chunks; 0 while uploads are disabled.
     pub lag_bytes: u64,
     pub lag_chunks: usize,
-    /// On the leader: since when an upload is due.
+    /// On the leader: since when an upload has been due.
     pub due_since_ms: Option<WallMillis>,
 }
 
@@ -44,7 +45,7 @@ pub fn missing_offsets(partition: &Partition) -> Option<Range<Offset>> {
 }
 
 impl Partition {
-    /// Takes this partition's part of the manifest from `image`, unless a newer image was here first.
+    /// Applies this partition's part of the manifest in `image`, unless a newer image was already applied.
     pub(crate) fn follow_manifest(self: &Arc<Self>, image: &ClusterImage) {
         let remote = image.tier.tiered(self.id);
         let version = image.index.next_offset;
@@ -55,7 +56,7 @@ impl Partition {
         }
         let start = core.remote().map(|remote| remote.start);
         let held = core.tier.take().filter(|_| is_tiered).unwrap_or_default();
-        // Without a bucket, no manifest would ever come.
+        // Without a bucket, no manifest would ever arrive.
         let awaits_manifest = self.replication.tier().is_some() && TierStanding::of(image).awaits_manifest();
         let state = TierState {
             version,
@@ -94,7 +95,7 @@ impl Partition {
         })
     }
 
-    /// The producers as they were before `offset`, for a replica that starts there.
+    /// The producer state as it was before `offset`, for a replica that starts there.
     pub fn producers_before(&self, offset: Offset) -> Option<Bytes> {
         Some(self.core.lock().log.as_ref()?.producers().encode_before(offset))
     }
@@ -108,8 +109,8 @@ impl Partition {
         is_wanted && !self.settings.load().ottla_tier_fetch_back
     }
 
-    /// Raises the log start in the manifest, if the partition is tiered and may be deleted so far. Returns `before`, or
-    /// the high watermark for -1.
+    /// Advances the log start offset in the manifest, if the partition is tiered and its records may be deleted that
+    /// far. Returns `before`, or the high watermark for -1.
     pub(super) async fn delete_from_tier(self: &Arc<Self>, before: Offset) -> Result<Offset, ErrorCode> {
         let (epoch, before) = {
             let core = self.core.lock();
@@ -130,8 +131,9 @@ impl Partition {
         if taken == [true] { Ok(before) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
-    /// Empties the log of a replica that is about to lead if it ends before the tier, or, after an unclean election
-    /// or the adoption of a newer manifest, has other records there.
+    /// Empties the log of a replica that is about to become leader, if the log ends before the tier does. After an
+    /// unclean election or the adoption of a newer manifest, it also does so if the log's records differ from the
+    /// tier's.
     pub(super) fn rejoin_tier(self: &Arc<Self>, core: &mut Core, is_unclean: bool) {
         let Some(state) = core.tier.as_mut() else { return };
         let has_adopted = std::mem::replace(&mut state.has_awaited_manifest, state.awaits_manifest);
@@ -177,7 +179,7 @@ impl Core {
         self.remote()?.epoch_of(offset).or_else(|| self.span()?.epoch_of(offset))
     }
 
-    /// The first offset that consumers can read, in whichever tier.
+    /// The first offset that consumers can read, locally or from the tier.
     pub(super) fn log_start(&self) -> Offset {
         self.remote().map_or(self.durable_start, |remote| remote.start.min(self.high_watermark))
     }
@@ -187,8 +189,8 @@ impl Core {
         self.log.as_ref().map_or(0, |log| log.log_start().max(self.durable_start))
     }
 
-    /// The largest epoch up to `epoch` and where it ends. For one from before the local log only the tier knows that:
-    /// a follower would else keep uncommitted records below the local start, and serve them.
+    /// The largest epoch up to `epoch`, and its end offset. For an epoch that precedes the local log, only the tier has
+    /// this information. Without it, a follower would keep uncommitted records below the local start, and serve them.
     pub(super) fn end_of_epoch(&self, log: &PartitionLog, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
         let local = log.epochs().end_offset_for(epoch, log.log_end());
         let is_earlier = || epoch >= 0 && log.epochs().entries().first().is_some_and(|first| first.epoch > epoch);
@@ -206,7 +208,7 @@ impl Core {
         self.remote().map_or_else(|| self.log.as_ref().map_or(0, PartitionLog::log_start), |remote| remote.end)
     }
 
-    /// The new local start of a tiered leader, if local retention or the log start move it.
+    /// The new local start offset of a tiered leader, if local retention or the log start offset advances it.
     pub(super) fn local_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
         let log = self.log.as_ref().filter(|_| self.leading().is_ok() && !self.awaits_manifest())?;
         let remote = self.remote()?;
@@ -217,11 +219,12 @@ impl Core {
         planned.max(Some(remote.start.min(self.high_watermark))).filter(|start| *start > log.log_start())
     }
 
-    /// The new log start of a tiered leader, if retention over both tiers moves it. Each offset counts at most once.
+    /// The new log start offset of a tiered leader, if retention over both tiers advances it. Each offset is counted at
+    /// most once.
     pub(super) fn total_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
         let log = self.log.as_ref().filter(|_| !self.awaits_manifest())?;
         let end = self.tier_end();
-        // The keeper applies retention within the span.
+        // The tier maintainer applies retention within the span.
         let span = self.span().map(|span| Chunk {
             base_offset: span.first.from,
             next_offset: span.to,
@@ -234,7 +237,8 @@ impl Core {
             bytes: u64::from(run.bytes),
             max_timestamp: run.max_timestamp,
         });
-        // How much of a chunk lies behind the end of the tier is not known, and too much would delete records early.
+        // How much of a chunk lies beyond the end of the tier is unknown, and an overestimate would delete records too
+        // early.
         let local =
             log.chunks_from(end).map(|it| Chunk { bytes: if it.base_offset < end { 0 } else { it.bytes }, ..it });
         let retention_ms = settings.retention_ms;
@@ -245,15 +249,16 @@ impl Core {
     }
 }
 
-/// Local retention. It rests while nothing is uploaded, and while the tier is fetched back.
+/// The local retention settings. Local retention is suspended while uploads are disabled, and while the tier is being
+/// fetched back.
 pub(super) fn local_rules(settings: &TopicSettings) -> RetentionSettings {
     let (retention_ms, retention_bytes) = settings.local_retention();
     let delete = settings.remote_storage_enable && !settings.remote_log_copy_disable && !settings.ottla_tier_fetch_back;
     RetentionSettings { retention_ms, retention_bytes, delete }
 }
 
-/// Where `rules` would have a log start, at most at `limit`. A timestamp in the future counts as one that is as far in
-/// the past, or it would keep all later records on the disk.
+/// The log start offset that `rules` would produce, at most `limit`. A timestamp in the future is treated as being
+/// equally far in the past; otherwise it would keep all later records on disk.
 pub(super) fn local_plan(
     log: &PartitionLog,
     rules: &RetentionSettings,
@@ -265,7 +270,7 @@ pub(super) fn local_plan(
     retention::plan(&chunks.collect::<Vec<_>>(), rules, now_ms, limit, log.log_start())
 }
 
-/// About how many bytes a log has in `from..to`, and in how many chunks.
+/// Approximately how many bytes a log has in `from..to`, and in how many chunks.
 pub(super) fn pending(log: &PartitionLog, from: Offset, to: Offset) -> (u64, usize) {
     let share = |chunk: Chunk| {
         let inside = (chunk.next_offset.min(to) - chunk.base_offset.max(from)).max(0) as u128;

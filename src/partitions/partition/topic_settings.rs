@@ -1,4 +1,4 @@
-//! A topic's settings, as the log and the validation of batches want them. Pure.
+//! Converts a topic's settings into the form that the log and batch validation need. Pure.
 
 use ottla_base::ids::{PartitionIndex, WallMillis};
 use ottla_config::{CompressionType, TimestampType, TopicSettings};
@@ -26,7 +26,7 @@ pub(super) fn produce_rules<'a>(
     }
 }
 
-/// What a batch may decode to, as a multiple of `max.message.bytes`, unless a setting names a size.
+/// The maximum decoded size of a batch, as a multiple of `max.message.bytes`, unless a setting specifies a size.
 const EXPANSION_MAX: usize = 100;
 
 fn max_decoded_bytes(settings: &TopicSettings) -> usize {
@@ -35,11 +35,11 @@ fn max_decoded_bytes(settings: &TopicSettings) -> usize {
     usize::try_from(settings.ottla_max_decompressed_batch_bytes).unwrap_or(following)
 }
 
-/// A tiered topic with smaller segments, which only tests ask for, has a chunk for each batch.
+/// A tiered topic with segments smaller than this, which only tests use, has one chunk per batch.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
-/// How long the records of one chunk may span: a chunk expires as a whole, so it must be short against the retention,
-/// and the chunk being filled is not compacted.
+/// The maximum time span of the records in one chunk. A chunk expires as a whole, so it must be short relative to the
+/// retention time; and the chunk that is being filled is not compacted.
 pub(super) fn chunk_span(settings: &TopicSettings) -> i64 {
     if settings.remote_storage_enable && settings.tiered_segment_bytes() < SEGMENT_BYTES_MIN {
         return i64::MIN;
@@ -50,7 +50,7 @@ pub(super) fn chunk_span(settings: &TopicSettings) -> i64 {
     segment_span(settings).min(by_retention)
 }
 
-/// How long Kafka's active segment may span (`UnifiedLog.maxSegmentMs`).
+/// The maximum time span of Kafka's active segment (`UnifiedLog.maxSegmentMs`).
 pub(super) fn segment_span(settings: &TopicSettings) -> i64 {
     let by_lag = if settings.cleanup_policy.compact { settings.max_compaction_lag_ms } else { i64::MAX };
     settings.segment_ms.min(by_lag)

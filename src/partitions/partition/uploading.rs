@@ -1,6 +1,7 @@
-//! What the leader of a partition has for the tier: when records are due, and their batches.
+//! The leader's side of uploads to the tier: when records are due for upload, and reading their batches.
 //!
-//! Invariant: only what is stable and on the disk goes up, so every transaction in a run is decided.
+//! Invariant: only records that are stable and on disk are uploaded, so every transaction in a run is committed or
+//! aborted.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use ottla_storage::log::{Batches, PartitionLog};
 use ottla_storage::retention::RetentionSettings;
 use ottla_tier_format::AbortedRange;
 
-/// A run is due at this size and at this age, or at those of a segment if they are less.
+/// A run is due for upload at this size or at this age, or at the segment size or age if that is smaller.
 const RUN_BYTES: u64 = 8 << 20;
 const RUN_MS: i64 = 3_600_000;
 
@@ -26,13 +27,13 @@ pub struct UploadRange {
     pub leader_epoch: LeaderEpoch,
     pub from: Offset,
     pub to: Offset,
-    /// About.
+    /// Approximate.
     pub bytes: u64,
 }
 
 impl Partition {
-    /// What a tiered leader wants changed in the manifest: a new log start by retention, or the end of its runs once
-    /// every replica has fetched them back.
+    /// The manifest change that a tiered leader needs: a new log start offset due to retention, or the release of its
+    /// runs once every replica has fetched them back.
     pub fn tier_change(&self) -> Option<(LeaderEpoch, LogChange)> {
         let settings = self.settings();
         let core = self.core.lock();
@@ -46,7 +47,7 @@ impl Partition {
         (local_start <= remote.start).then_some((epoch, LogChange::Release(local_start)))
     }
 
-    /// The records of a tiered leader that should go up now. The uploader calls it in each of its rounds.
+    /// The records of a tiered leader that should be uploaded now. The uploader calls this in each round.
     pub fn due_for_tier(&self) -> Option<UploadRange> {
         let settings = self.settings();
         let now_ms = self.env.wall_ms();
@@ -67,7 +68,7 @@ impl Partition {
         due
     }
 
-    /// Notes that all that was due has gone up.
+    /// Records that everything that was due has been uploaded.
     pub fn note_uploaded(&self) {
         if let Some(state) = self.core.lock().tier.as_mut() {
             state.waiting_since_ms = None;
@@ -75,7 +76,7 @@ impl Partition {
         }
     }
 
-    /// All of a leader's log that could be copied.
+    /// The whole range of a leader's log that could be copied.
     pub fn stable_range(&self) -> Option<UploadRange> {
         let core = self.core.lock();
         let leader_epoch = core.leading().ok()?;
@@ -83,21 +84,21 @@ impl Partition {
         Some(UploadRange { leader_epoch, from: log.log_start(), to: core.stable_on_disk()?, bytes: log.bytes() })
     }
 
-    /// Where a copy that was read up to `to` has to end, so that it lacks no key: compaction may have removed records
-    /// meanwhile for the sake of later ones.
+    /// Where a copy that was read up to `to` must end so that it misses no key. In the meantime, compaction may have
+    /// removed records that later ones supersede.
     pub fn end_of_copy(&self, to: Offset) -> Offset {
         let core = self.core.lock();
         let is_overtaken = core.log.as_ref().is_some_and(|log| log.compaction_reach() > to);
         core.stable_on_disk().filter(|_| is_overtaken).map_or(to, |stable| stable.max(to))
     }
 
-    /// About how many bytes the log has in `from..to`.
+    /// Approximately how many bytes the log has in `from..to`.
     pub fn bytes_between(&self, from: Offset, to: Offset) -> u64 {
         self.core.lock().log.as_ref().map_or(0, |log| pending(log, from, to).0)
     }
 
-    /// About `bytes_max` of the batches in `range` from `from` on, and the aborted transactions among them. Only the
-    /// orders that the log has yet to carry out are applied to them.
+    /// Reads about `bytes_max` bytes of the batches in `range`, starting at `from`, and the aborted transactions among
+    /// them. Only the erasure jobs that the log has yet to apply are applied to them.
     pub async fn read_for_upload(
         self: &Arc<Self>,
         range: &UploadRange,
@@ -120,7 +121,7 @@ impl Partition {
             if before.1 >= range.to {
                 return Ok(Default::default());
             }
-            // Uploads lag by a segment of every partition, which is not worth that much memory.
+            // Uploads lag by one segment for every partition, and caching that much is not worth the memory.
             (before, log.read_aside(before.1, range.to, bytes_max), core.hidden())
         };
         let read = self.env.blocking(move || IoClass::Reclaim.run(|| work.run_committed())).await;
@@ -128,7 +129,7 @@ impl Partition {
         if version(&self.core.lock())? != before {
             return Err(ErrorCode::OffsetNotAvailable);
         }
-        // The image, by which the uploader filters, lacks the orders that this log has loaded from the archive.
+        // The uploader filters by the image, which lacks the jobs that this log has loaded from the archive.
         let batches = match batches.iter().any(|batch| hidden.may_change(batch)) {
             true => self.env.blocking(move || without(batches, &hidden)).await?,
             false => batches,

@@ -1,6 +1,6 @@
 //! A replica that withdraws from its partition, because its disk is faulty or its log is being repaired.
 //!
-//! It stops fetching and rejects requests at once, without waiting for the controller: a node whose disk hangs may
+//! It stops fetching and rejects requests immediately, without waiting for the controller: a node whose disk hangs may
 //! never learn that it was replaced. Invariant: a leader that is alone in its ISR keeps serving.
 
 use std::pin::pin;
@@ -13,7 +13,7 @@ use ottla_base::error::ErrorCode;
 /// How often a request that waits for the disk checks whether its replica has withdrawn.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Beside the causes: the replica stepped aside when they were last set.
+/// A flag stored with the causes: the replica had stepped aside when they were last set.
 const STEPPED_ASIDE: u8 = 4;
 
 /// Why a replica withdraws.
@@ -45,13 +45,13 @@ impl Partition {
         self.replication.health.note_withdrawal_change(has_resumed.then_some(self.id));
     }
 
-    /// True if this replica has stepped aside for a fault of its disk.
+    /// True if this replica has stepped aside because of a disk fault.
     pub(crate) fn has_left_disk(&self) -> bool {
         let core = self.core.lock();
         core.withdrawals & WithdrawalCause::DiskFault as u8 != 0 && core.steps_aside()
     }
 
-    /// Runs `read` on a blocking thread. If it hangs, the client is sent to the next leader.
+    /// Runs `read` on a blocking thread. If it hangs, the client is redirected to the next leader.
     pub(super) async fn read_disk<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,
@@ -60,7 +60,7 @@ impl Partition {
     }
 }
 
-/// Waits for a read of the disk, but not once it `is_abandoned`.
+/// Waits for a disk read, but gives up once `is_abandoned` returns true.
 pub(crate) async fn unless_abandoned<T>(
     env: &Env,
     read: impl Future<Output = T>,

@@ -1,4 +1,4 @@
-//! Reading a range of a partition from another replica, whether that leads or follows.
+//! Reading a range of a partition from another replica, whether it is the leader or a follower.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,10 +23,11 @@ const VERSION: i16 = 18;
 /// Kafka's `FetchRequest.DEBUGGING_CONSUMER_ID`, which followers also respond to.
 const DEBUGGING_CONSUMER: i32 = -2;
 const FETCH_BYTES: i32 = 1 << 20;
-/// The wait for records that the other replica has to get from the tier.
+/// How long to wait for records that the other replica has to get from the tier.
 const WAIT_MS: i32 = 1000;
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The most bytes that replace one extent. If the other replica has more there, the whole log is fetched again.
+/// The maximum number of bytes that may replace one extent. If the other replica has more in that range, the whole log
+/// is fetched again.
 const COPY_BYTES_MAX: usize = 64 << 20;
 
 /// Why another replica has not provided a range.
@@ -36,17 +37,17 @@ pub(super) enum NoCopy {
     Refused(ErrorCode),
     /// Its log ends before the range does.
     Incomplete,
-    /// Its batches do not fit the damaged log.
+    /// Its batches do not match the damaged log.
     Different,
 }
 
 impl NoCopy {
-    /// True if asking again cannot help.
+    /// True if retrying cannot help.
     pub(super) fn is_final(self) -> bool {
         matches!(self, NoCopy::Refused(ErrorCode::CorruptMessage | ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete)
     }
 
-    /// True if the replica's log differs from this one, and may still be sound.
+    /// True if the replica's log differs from this one, and may still be intact.
     pub(super) fn has_other_log(self) -> bool {
         matches!(self, NoCopy::Different | NoCopy::Incomplete | NoCopy::Refused(ErrorCode::OffsetOutOfRange))
     }
@@ -66,7 +67,7 @@ impl NoCopy {
     }
 }
 
-/// The connections of one round of repairs. A broker that fails to respond is not asked again in that round.
+/// The connections of one round of repairs. A broker that fails to respond is not contacted again in that round.
 pub(super) struct OtherReplicas(pub Mutex<BTreeMap<BrokerId, Peer>>);
 
 impl OtherReplicas {
@@ -79,8 +80,8 @@ impl OtherReplicas {
         OtherReplicas(others.filter_map(|broker| peer(broker.id)).collect::<BTreeMap<_, _>>().into())
     }
 
-    /// The batches with which the replica on `at.leader` continues this log, and its high watermark. There are none if
-    /// the two logs diverge.
+    /// The batches that continue this log on the replica at `at.leader`, and that replica's high watermark. No batches
+    /// are returned if the two logs diverge.
     pub(super) async fn continuation(
         &self,
         id: TopicIdPartition,
@@ -114,8 +115,8 @@ impl OtherReplicas {
         Ok(copy)
     }
 
-    /// Whether `broker` can read all its committed records from `next` on, which is advanced; `None` if that is not
-    /// known when `may_continue` turns false.
+    /// Checks whether `broker` can read all of its committed records from `next` on, advancing `next` as it goes.
+    /// Returns `None` if the check is unfinished when `may_continue` returns false.
     pub(super) async fn read_on(
         &self,
         broker: BrokerId,

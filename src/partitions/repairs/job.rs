@@ -9,7 +9,7 @@ use ottla_storage::log::repairing::DamagedExtent;
 /// A replica with confirmed damage.
 pub(super) struct RepairJob {
     pub repair: LogRepair,
-    /// Each with the offsets of it that are not deleted. Those that are repaired are removed.
+    /// The damaged extents, each with the range of its offsets that are not deleted. Repaired extents are removed.
     pub extents: Vec<(DamagedExtent, Range<Offset>)>,
     pub is_retry: bool,
     /// False if an earlier round has seen this damage.
@@ -32,7 +32,7 @@ impl RepairJob {
     }
 }
 
-/// Such as `4-9, 12`: the first and the last offset of the first few ranges.
+/// Formats the first and last offset of the first few ranges, such as `4-9, 12`.
 pub fn describe_offsets(ranges: &[Range<Offset>]) -> String {
     const NAMED_MAX: usize = 8;
     let describe = |range: &Range<Offset>| match range.end - range.start {

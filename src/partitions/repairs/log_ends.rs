@@ -30,7 +30,7 @@ struct LogEndSearch {
     partition: Arc<Partition>,
     /// The brokers that have yet to respond.
     pending: Vec<BrokerId>,
-    /// Those whose logs continue this one, each with the epoch of the next batch.
+    /// The brokers whose logs continue this one, each with the epoch of the next batch.
     longer: Vec<(LeaderEpoch, BrokerId)>,
 }
 

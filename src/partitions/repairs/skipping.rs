@@ -1,4 +1,4 @@
-//! Giving up the records that no replica can read, on an operator's order.
+//! Skipping the records that no replica can read, at an operator's request.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use ottla_base::ids::{BrokerId, Offset};
 use ottla_records::BatchHeader;
 use ottla_storage::log::repairing::DamagedExtent;
 
-/// Gives up what is left of every extent. Only a leader does: its followers then repair themselves from it.
+/// Skips what is left of every damaged extent. Only a leader does this; its followers then repair themselves from it.
 pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId], &OtherReplicas)) -> SkipOutcome {
     let partition = job.repair.partition.clone();
     if partition.leader_epoch().is_none() && !job.unreadable().is_empty() {
@@ -37,7 +37,8 @@ pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId
     Ok(skipped)
 }
 
-/// Repairs the end and the beginning of an extent, as far as `broker` can read them. Its damage may be narrower.
+/// Repairs the end and the beginning of an extent, as far as `broker` can read them. The damage on that broker may be
+/// narrower.
 async fn rescue_ends(
     repair: &LogRepair,
     (extent, live): &mut (DamagedExtent, Range<Offset>),

@@ -1,4 +1,4 @@
-//! What a leader decides about its replicas: broker 1 leads, 2 and 3 follow.
+//! Tests of a leader's decisions about its replicas. Broker 1 is the leader; brokers 2 and 3 are followers.
 
 use super::*;
 use ottla_metadata::AlteredPartition;

@@ -1,15 +1,19 @@
 //! Back-off: a record that was released, or whose lock has expired, waits before it is delivered again. Pure.
 //!
-//! A waiting record keeps the start offset where it is. With back-off, the limit of records in flight therefore counts
-//! neither waiting nor finished records, and finished records are all stored alike, so that their ranges merge.
+//! A waiting record keeps the start offset from advancing. With back-off, the limit on in-flight records therefore
+//! counts neither waiting nor finished records, and all finished records are stored in the same state, so that their
+//! ranges merge.
 //!
-//! Invariant: the end of a wait is not stored. A new leader begins each wait again, so a record is late, not early.
+//! Invariant: the end time of a wait is not persisted. A new leader restarts each wait, so a record may be late, but
+//! never early.
 
 use ottla_base::ids::Offset;
 
-/// No new records are delivered while so many wait. It bounds the stored state, and the damage of a long outage.
+/// No new records are delivered while this many are waiting. This bounds the stored state, and the impact of a long
+/// outage.
 pub(super) const WAITING_MAX: i64 = 10_000;
-/// The stored delivery count of finished records. Of two states, the share coordinator keeps the higher count.
+/// The stored delivery count of finished records. When the share coordinator merges two states, it keeps the higher
+/// count.
 pub(super) const FINISHED_COUNT: i16 = i16::MAX;
 
 /// `ottla.share.backoff.ms`, which is 0 if there is no back-off, and `ottla.share.backoff.max.ms`.
@@ -19,18 +23,18 @@ pub struct ShareBackoff {
     pub max_ms: u64,
 }
 
-/// The first and last offset of each range of records that waits, and the end of its wait.
+/// The first and last offset of each range of waiting records, and the time when its wait ends.
 #[derive(Clone, Default, Debug)]
 pub struct BackoffWaits(pub(super) Vec<(Offset, Offset, u64)>);
 
-/// The back-off of a share partition, and what follows from it.
+/// The back-off settings of a share partition, and the state derived from them.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct BackoffState {
     pub rule: ShareBackoff,
-    /// The earliest end of a wait.
+    /// The earliest time at which a wait ends.
     pub next_ms: Option<u64>,
     pub waiting: i64,
-    /// Records behind the start offset that are finished; 0 without back-off.
+    /// The number of finished records after the start offset; 0 without back-off.
     pub finished: i64,
 }
 
@@ -39,7 +43,7 @@ impl ShareBackoff {
         self.first_ms > 0
     }
 
-    /// The wait after so many deliveries. It doubles with each.
+    /// The wait after this many deliveries. It doubles with each delivery.
     pub(super) fn wait_ms(self, deliveries: i16) -> u64 {
         let doublings = u32::try_from(deliveries - 1).unwrap_or(0);
         self.first_ms.saturating_mul(2u64.saturating_pow(doublings)).min(self.max_ms)

@@ -1,4 +1,5 @@
-//! Share partitions (KIP-932): what the leader of a partition knows of the delivery of its records to a share group.
+//! Share partitions (KIP-932): the state that the leader of a partition keeps about the delivery of its records to a
+//! share group.
 //!
 //! ```text
 //!  share_partition   the state machine

@@ -1,4 +1,4 @@
-//! What a share partition is asked: records to acquire, acknowledgements, and the limits of its group. Pure.
+//! The inputs of a share partition: requests to acquire records, acknowledgements, and the limits of its group. Pure.
 
 use std::sync::Arc;
 
@@ -15,33 +15,33 @@ pub struct DeliveryLimits {
     pub lock_ms: u64,
     /// `share.renew.acknowledge.enable`
     pub renews: bool,
-    /// What is given up goes to a dead-letter topic (`errors.deadletterqueue.topic.name`).
+    /// Discarded records go to a dead-letter topic (`errors.deadletterqueue.topic.name`).
     pub has_dead_letters: bool,
 }
 
-/// Why records are given up.
+/// Why records are discarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GiveUpReason {
     /// A consumer has rejected them.
     Rejected,
-    /// They were delivered as often as the group allows.
+    /// They reached the group's delivery limit.
     DeliveredTooOften,
 }
 
-/// Records in a row that are given up, and not yet copied to the dead-letter topic.
+/// Consecutive records that are discarded, and not yet copied to the dead-letter topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeadLetters {
     pub first: Offset,
     pub last: Offset,
     pub count: i16,
-    /// `None`: an earlier leader knew it.
+    /// `None` if only an earlier leader knew the reason.
     pub reason: Option<GiveUpReason>,
 }
 
 impl DeliveryLimits {
-    /// How many records that were delivered `count` times, at first `together`, may be in one answer; `None` for as
-    /// many as fit. One of them may be what breaks the consumers, so fewer travel together each time, and the last
-    /// attempt is made with one alone.
+    /// The maximum number of records per response, for records that were delivered `count` times, initially in a group
+    /// of `together`; `None` for as many as fit. One of them may be what makes the consumers fail, so fewer are
+    /// delivered together each time, and the last attempt delivers a single record.
     pub(super) fn suspects_max(&self, count: i16, together: i64) -> Option<i64> {
         let count = i64::from(count);
         let limit = i64::from(self.deliveries_max);
@@ -59,7 +59,7 @@ impl DeliveryLimits {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NextRead {
     pub from: Offset,
-    /// Records from this offset on are not delivered yet, because too many others are under way.
+    /// Records from this offset on are not delivered yet, because too many others are in flight.
     pub until: Offset,
 }
 
@@ -68,23 +68,23 @@ pub struct NextRead {
 pub struct LogBatch {
     pub first: Offset,
     pub last: Offset,
-    /// False for what an aborted transaction wrote if the group reads committed records only.
+    /// False for a batch of an aborted transaction, if the group reads only committed records.
     pub is_deliverable: bool,
 }
 
-/// A consumer that wants records which were read from the log.
+/// A consumer's request to acquire records that were read from the log.
 #[derive(Clone, Debug)]
 pub struct AcquireRequest<'a> {
     pub member: &'a Arc<str>,
     pub read: NextRead,
-    /// What the log has from `read.from` on.
+    /// The batches of the log from `read.from` on.
     pub batches: &'a [LogBatch],
     pub records_max: i64,
-    /// Not one record more; else the last batch is delivered whole (KIP-1206).
+    /// If set, the record limit is never exceeded; otherwise the last batch is delivered in full (KIP-1206).
     pub is_strict: bool,
 }
 
-/// Records that a consumer has got.
+/// A range of records that a consumer has acquired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AcquiredRange {
     pub first: Offset,
@@ -93,31 +93,31 @@ pub struct AcquiredRange {
     pub count: i16,
 }
 
-/// The records that a consumer has got, and whether it may get more from behind them.
+/// The records that a consumer has acquired, and whether it may acquire more after them.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Acquired {
     pub ranges: Vec<AcquiredRange>,
     pub has_more: bool,
-    /// How many more may travel with records that were delivered often.
+    /// How many more records may be delivered together with records that have a high delivery count.
     pub(super) suspects_left: Option<i64>,
 }
 
-/// What a consumer says of records, by Kafka's names and numbers (`AcknowledgeType`).
+/// How a consumer acknowledges records, with Kafka's names and codes (`AcknowledgeType`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcknowledgeType {
     /// There is no record at this offset.
     Gap,
     Accept,
-    /// It shall be delivered again.
+    /// The record should be delivered again.
     Release,
-    /// It shall not.
+    /// The record should not be delivered again.
     Reject,
-    /// The consumer is still busy with it.
+    /// The consumer is still processing the record.
     Renew,
 }
 
 impl AcknowledgeType {
-    /// Every type, at the place of its number.
+    /// Every type, indexed by its code.
     pub const ALL: [AcknowledgeType; 5] = [
         AcknowledgeType::Gap,
         AcknowledgeType::Accept,
@@ -126,7 +126,7 @@ impl AcknowledgeType {
         AcknowledgeType::Renew,
     ];
 
-    /// The type with this number.
+    /// The type with this code.
     pub fn from_code(code: i8) -> Option<AcknowledgeType> {
         AcknowledgeType::ALL.get(usize::try_from(code).ok()?).copied()
     }
@@ -143,7 +143,7 @@ impl AcknowledgeType {
     }
 }
 
-/// What a consumer says of records in a row.
+/// A consumer's acknowledgement of consecutive records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Acknowledgement {
     pub first: Offset,

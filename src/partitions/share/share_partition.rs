@@ -1,20 +1,21 @@
-//! The records of one partition that are under way to the consumers of one share group.
+//! The in-flight records of one partition for the consumers of one share group.
 //!
 //! ```text
 //!  log      … delivered │ under way: available, acquired, acknowledged, archived │ not looked at yet …
 //!                     start                                                     end
 //! ```
 //!
-//! What consumers say of their records takes effect once the share coordinator has written it. One write is under way
-//! at a time, with all changes until then. A lock that ends, and a consumer that leaves, free their records at once:
-//! the count of deliveries is written later, and may be lost.
+//! A consumer's acknowledgements take effect once the share coordinator has written them. Only one write is in flight
+//! at a time, and it carries all changes so far. When a lock expires or a consumer leaves, the records are released
+//! immediately; their delivery count is written later, and may be lost.
 //!
-//! What a group with a dead-letter topic gives up is archiving first. Once that is written it is copied, and then
-//! archived.
+//! In a group with a dead-letter topic, discarded records first enter the archiving state. Once that state is written,
+//! they are copied to the topic, and then archived.
 //!
-//! Invariants: every offset from start to end has a state. A record is acquired by one consumer at most, and only then
-//! has a lock. Records before the start are done with for good. New ones are acquired only while `end − start` is below
-//! the limit of the group, except with `backoff`. Pure: time is an argument, in milliseconds of any origin.
+//! Invariants: every offset from start to end has a state. A record is acquired by at most one consumer, and has a lock
+//! only while it is acquired. Records before the start are permanently finished. New records are acquired only while
+//! `end − start` is below the group's limit, except with `backoff`. Pure: time is an argument, in milliseconds from an
+//! arbitrary origin.
 
 use std::sync::Arc;
 
@@ -29,56 +30,56 @@ use ottla_base::ids::Offset;
 use ottla_base::sabotage;
 use ottla_base::spans::Spans;
 
-/// Names the change that an acknowledgement makes, in order.
+/// Identifies the change that an acknowledgement makes. Ids are assigned in order.
 pub type ChangeId = u64;
 
-/// The state of records in a row.
+/// The state of a range of consecutive records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Tracked {
     state: DeliveryState,
-    /// How often they were delivered.
+    /// The delivery count.
     count: i16,
-    /// With how many others they were delivered first, themselves included.
+    /// The number of records in their first delivery, including themselves.
     together: i64,
     lock: Option<RecordLock>,
-    /// What they become once this change is written. Until then nothing else happens to them.
+    /// The state that they enter once this change is written. Until then, nothing else happens to them.
     next: Option<(ChangeId, DeliveryState)>,
     /// How many writes had begun when the state changed; `None` once it is written.
     unwritten: Option<u64>,
-    /// Why they are given up, if they are or will be.
+    /// Why they are discarded, if they are or will be.
     reason: Option<GiveUpReason>,
     /// They are available, but are not delivered before this time.
     waits_until_ms: Option<u64>,
 }
 
-/// Who has records, and until when.
+/// Which member holds the records, and until when.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct RecordLock {
     member: Arc<str>,
     until_ms: u64,
 }
 
-/// What the share coordinator is to write.
+/// The state changes for the share coordinator to write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeliveryChanges {
     pub start: Offset,
-    /// Records behind the start that are done with.
+    /// The number of finished records after the start offset.
     pub complete_count: i32,
     pub batches: Vec<DeliveryBatch>,
 }
 
-/// What metrics show of a share partition. Counts begin when it is loaded.
+/// The metrics of a share partition. Counters start when it is loaded.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DeliveryFigures {
-    /// Records from the first that is not done with to the last that was delivered.
+    /// In-flight records: from the first that is not finished to the last that was delivered.
     pub under_way: i64,
-    /// Records that consumers have now.
+    /// Records that consumers currently hold.
     pub locked: i64,
-    /// Records that were given to consumers, as often as they were.
+    /// Records delivered to consumers, counting each redelivery.
     pub delivered: i64,
-    /// Records that were given up: rejected, or delivered too often.
+    /// Records that were discarded because they were rejected or reached the delivery limit.
     pub given_up: i64,
-    /// Records whose lock has ended before their consumer said anything of them.
+    /// Records whose lock expired before their consumer acknowledged them.
     pub expired: i64,
 }
 
@@ -87,7 +88,7 @@ pub struct DeliveryFigures {
 pub struct DeliveryEvents {
     /// Records whose lock expired.
     pub expired: i64,
-    /// Records that were delivered although they had been delivered before.
+    /// Records that were redelivered.
     pub redelivered: i64,
     /// Records that reached the delivery limit.
     pub discarded: i64,
@@ -104,24 +105,24 @@ pub struct SharePartition {
     end: Offset,
     /// No record before this offset is available.
     available_from: Offset,
-    /// No lock ends before this time.
+    /// No lock expires before this time.
     locked_until_ms: u64,
     last_change: ChangeId,
-    /// Writes that have begun.
+    /// The number of writes that have begun.
     writes: u64,
-    /// The last change that is being written, and the start with it.
+    /// The last change in the in-flight write, and the start offset that is written with it.
     writing: Option<(ChangeId, Offset)>,
     written_start: Offset,
-    /// Its counts; the gauges are computed when they are asked for.
+    /// The counters. The gauges are computed on demand.
     counts: DeliveryFigures,
     events: DeliveryEvents,
     backoff: BackoffState,
 }
 
 impl SharePartition {
-    /// A share partition that begins at `start`, with what the share coordinator knows of the records from there on.
-    /// What an earlier leader has delivered without an answer counts as available. `written_start` is the start that
-    /// the coordinator has. `None` if the batches contradict each other.
+    /// Loads a share partition that begins at `start`, with the share coordinator's state of the records from there on.
+    /// Records that an earlier leader delivered, but that were not acknowledged, count as available. `written_start` is
+    /// the start offset that the coordinator has. `None` if the batches contradict each other.
     pub fn load(start: Offset, batches: &[DeliveryBatch], written_start: Offset) -> Option<SharePartition> {
         let mut records = Spans::default();
         let mut end = start;
@@ -156,19 +157,19 @@ impl SharePartition {
         Some(loaded)
     }
 
-    /// The first record that is not done with.
+    /// The offset of the first record that is not finished.
     pub fn start(&self) -> Offset {
         self.start
     }
 
-    /// What metrics show.
+    /// The current metric values.
     pub fn figures(&self) -> DeliveryFigures {
         let held = self.records.iter().filter(|(_, _, known)| known.lock.is_some());
         let locked = held.map(|(first, last, _)| last - first + 1).sum();
         DeliveryFigures { under_way: self.end - self.start, locked, ..self.counts }
     }
 
-    /// Where to read records for the next consumer; `None` if there are none, or too many under way.
+    /// Where to read records for the next consumer; `None` if there are none, or too many are in flight.
     pub fn next_read(&mut self, limits: &DeliveryLimits) -> Option<NextRead> {
         let free = self.records.within(self.available_from, self.end - 1).find(|(_, _, known)| known.is_free());
         self.available_from = free.map_or(self.end, |(first, _, _)| first);
@@ -178,7 +179,8 @@ impl SharePartition {
         (is_known || has_room).then_some(NextRead { from: self.available_from, until })
     }
 
-    /// Gives a consumer what is available of the records that were read. Others may have been faster.
+    /// Acquires, for a consumer, those of the records read that are still available. Other consumers may have acquired
+    /// some first.
     pub fn acquire(&mut self, requested: &AcquireRequest<'_>, limits: &DeliveryLimits, now_ms: u64) -> Acquired {
         let mut acquired = Acquired { has_more: true, ..Acquired::default() };
         let mut next = requested.read.from.max(self.start);
@@ -187,7 +189,7 @@ impl SharePartition {
             if batch.last < next {
                 continue;
             }
-            // The log has no records at the offsets that it leaves out.
+            // The log has no records at the offsets that the read skipped.
             self.give_up((next, batch.first - 1), requested.read.until, limits);
             let range = (next.max(batch.first), batch.last);
             if batch.is_deliverable {
@@ -207,7 +209,7 @@ impl SharePartition {
         acquired
     }
 
-    /// Gives a consumer the available records of one batch of the log.
+    /// Acquires the available records of one log batch for a consumer.
     fn acquire_batch(
         &mut self,
         (first, last): (Offset, Offset),
@@ -225,8 +227,8 @@ impl SharePartition {
             |acquired: &Acquired| acquired.ranges.iter().map(|range| range.last - range.first + 1).sum::<i64>();
         for (first, last, count, together) in parts {
             let left = requested.records_max - records(acquired);
-            // Records that may break the consumer travel without others, and the more often they were delivered, the
-            // fewer of them together.
+            // Records that may make the consumer fail are delivered separately from others. The higher their delivery
+            // count, the fewer of them are delivered together.
             let most = match limits.suspects_max(count, together) {
                 Some(most) if acquired.ranges.is_empty() => *acquired.suspects_left.insert(most),
                 Some(1) => 0,
@@ -268,7 +270,7 @@ impl SharePartition {
         self.end < until && self.end - self.start - waiting - finished < limits.locks_max && waiting < WAITING_MAX
     }
 
-    /// Gives up offsets without a record for this group.
+    /// Archives offsets that have no record for this group.
     fn give_up(&mut self, (first, last): (Offset, Offset), until: Offset, limits: &DeliveryLimits) {
         let last = if self.has_room(until, limits) { last } else { last.min(self.end - 1) };
         if first > last || first > self.end {
@@ -284,8 +286,8 @@ impl SharePartition {
         self.end = self.end.max(last + 1);
     }
 
-    /// Takes what a consumer says of its records: all of it, or nothing and an error. Returns the change that has to be
-    /// written first, if there is one.
+    /// Applies a consumer's acknowledgements: either all of them, or none with an error. Returns the change that has to
+    /// be written before they take effect, if there is one.
     pub fn acknowledge(
         &mut self,
         member: &str,
@@ -332,12 +334,12 @@ impl SharePartition {
         Ok(has_change.then_some(change))
     }
 
-    /// Frees the records of a consumer that has left. True if it had any.
+    /// Releases the records of a consumer that has left. Returns true if it held any.
     pub fn release(&mut self, member: &str, limits: &DeliveryLimits) -> bool {
         self.free(limits, None, |lock| *lock.member == *member) > 0
     }
 
-    /// Frees the records whose lock or whose back-off has ended. True if there are any.
+    /// Releases the records whose lock or back-off has expired. Returns true if there are any.
     pub fn expire(&mut self, limits: &DeliveryLimits, now_ms: u64) -> bool {
         let has_waited = self.end_waits(now_ms);
         if now_ms < self.locked_until_ms {
@@ -357,7 +359,8 @@ impl SharePartition {
         (self.locked_until_ms < u64::MAX).then_some(self.locked_until_ms).into_iter().chain(self.backoff.next_ms).min()
     }
 
-    /// Returns how many records are free now, or given up. With `waits_from_ms`, their back-off begins.
+    /// Releases records, and returns how many became available or were discarded. If `waits_from_ms` is given, their
+    /// back-off begins then.
     fn free(&mut self, limits: &DeliveryLimits, waits_from_ms: Option<u64>, ends: impl Fn(&RecordLock) -> bool) -> i64 {
         let is_freed = |known: &Tracked| known.next.is_none() && known.lock.as_ref().is_some_and(&ends);
         let freed = self.ranges(is_freed);
@@ -383,7 +386,8 @@ impl SharePartition {
         count
     }
 
-    /// Everything that has to be written, unless a write is under way. [`SharePartition::written`] must follow.
+    /// Everything that has to be written, unless a write is in flight. The caller must call [`SharePartition::written`]
+    /// afterwards.
     pub fn begin_write(&mut self) -> Option<DeliveryChanges> {
         if self.writing.is_some() {
             return None;
@@ -418,8 +422,9 @@ impl SharePartition {
         self.writing.is_some()
     }
 
-    /// The write has succeeded, or it has failed and may have taken effect or not. Returns the last change that was
-    /// part of it. After a failure the consumers have their records as before, as long as their locks last.
+    /// Completes the write, which has either succeeded, or failed and may or may not have taken effect. Returns the
+    /// last change that was part of it. After a failure, the consumers hold their records as before, until their locks
+    /// expire.
     pub fn written(&mut self, has_succeeded: bool, limits: &DeliveryLimits, now_ms: u64) -> ChangeId {
         let Some((change, start)) = self.writing.take() else { return 0 };
         for (first, last) in self.ranges(|known| known.next.is_some_and(|(id, _)| id <= change)) {
@@ -457,14 +462,14 @@ impl SharePartition {
         change
     }
 
-    /// What is to be copied to the dead-letter topic: the share coordinator knows that it is given up.
+    /// The records to copy to the dead-letter topic: those that the share coordinator has stored as discarded.
     pub fn dead_letters(&self) -> Vec<DeadLetters> {
         let are_dead = |known: &Tracked| known.state == DeliveryState::Archiving && known.unwritten.is_none();
         let dead = self.records.iter().filter(|(_, _, known)| are_dead(known));
         dead.map(|(first, last, known)| DeadLetters { first, last, count: known.count, reason: known.reason }).collect()
     }
 
-    /// The copies are made, or cannot be made: these records are done with.
+    /// Archives these dead-letter records, once they have been copied or cannot be copied.
     pub fn bury(&mut self, letters: &[DeadLetters]) {
         let unwritten = Some(self.writes);
         for DeadLetters { first, last, .. } in letters {
@@ -491,7 +496,7 @@ impl SharePartition {
         }
     }
 
-    /// Passes what is done with.
+    /// Advances the start offset past finished records.
     fn move_start(&mut self) {
         let is_done = |known: &Tracked| known.state.is_final();
         let done = self.records.iter().take_while(|(_, _, known)| is_done(known)).last();
@@ -530,12 +535,12 @@ impl Tracked {
         }
     }
 
-    /// The same records in another state, which nothing holds there.
+    /// The same records in another state, with no lock or pending change.
     fn with(&self, state: DeliveryState) -> Tracked {
         Tracked { together: self.together, ..Tracked::new(state, self.count) }
     }
 
-    /// The reason matters as long as a copy is to be made.
+    /// Sets the reason, which is kept only while a dead-letter copy is still to be made.
     fn because(self, reason: Option<GiveUpReason>) -> Tracked {
         let reason = reason.filter(|_| self.state == DeliveryState::Archiving);
         Tracked { reason, ..self }
@@ -549,7 +554,7 @@ impl Tracked {
         self.next.is_none() && self.lock.as_ref().is_some_and(|lock| *lock.member == *member)
     }
 
-    /// What a record becomes when its consumer gives it back.
+    /// The state that a record enters when its consumer releases it.
     fn state_when_free(&self, limits: &DeliveryLimits) -> DeliveryState {
         if self.count < limits.deliveries_max { DeliveryState::Available } else { limits.state_given_up() }
     }
@@ -562,7 +567,7 @@ impl DeliveryLimits {
 }
 
 impl Acquired {
-    /// Adds a range, joined with the one before it if they are alike.
+    /// Adds a range, merging it with the previous one if they are adjacent and have the same delivery count.
     fn push(&mut self, range: AcquiredRange) {
         match self.ranges.last_mut() {
             Some(before) if before.last + 1 == range.first && before.count == range.count => before.last = range.last,
@@ -585,7 +590,8 @@ impl DeliveryChanges {
 }
 
 impl ShareBackoff {
-    /// Gives a share partition that was just loaded this back-off. Records that were delivered before begin to wait.
+    /// Applies this back-off to a share partition that was just loaded. Records that were delivered before start
+    /// waiting.
     pub fn begin(self, partition: &mut SharePartition, now_ms: u64) {
         partition.backoff.rule = self;
         for (first, last) in partition.ranges(|known| known.is_free() && known.count > 0) {
@@ -594,8 +600,8 @@ impl ShareBackoff {
         partition.move_start();
     }
 
-    /// As [`ShareBackoff::begin`], for a share partition that this leader has served before. Only the records in
-    /// `waits` wait, and they do so until the same times.
+    /// Like [`ShareBackoff::begin`], for a share partition that this leader has served before. Only the records in
+    /// `waits` wait, and they keep their previous end times.
     pub fn resume(self, partition: &mut SharePartition, waits: &BackoffWaits) {
         partition.backoff.rule = self;
         for &(first, last, until_ms) in &waits.0 {
@@ -629,7 +635,7 @@ impl ShareBackoff {
         partition.backoff.waiting
     }
 
-    /// Has records that are available wait from `now_ms` on.
+    /// Starts the back-off of available records at `now_ms`.
     fn delay(self, records: Tracked, now_ms: Option<u64>) -> Tracked {
         let waits_from_ms = now_ms.filter(|_| self.is_on() && records.is_free());
         Tracked { waits_until_ms: waits_from_ms.map(|it| it.saturating_add(self.wait_ms(records.count))), ..records }

@@ -1,4 +1,4 @@
-//! Single batches with known outcomes, and any batch against a model.
+//! Tests single batches with known outcomes, and arbitrary batches against a model.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
-//! Segments that Kafka 2.8.2 wrote, beside what its consumer read from them; and entries that no Kafka writes.
+//! Tests with segments that Kafka 2.8.2 wrote, compared with what its consumer read from them, and with entries that no
+//! Kafka version writes.
 //!
-//! `compat-tests/old-clients/record_old_formats.py` makes the files.
+//! `compat-tests/old-clients/record_old_formats.py` generates the files.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! One request to version 2, as its handler sees it.
+//! The context that a handler receives for one v2 request.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use crate::proxy::{RestProxy, compute};
 use ottla_schemas::json::Json;
 use ottla_web::{ServedRequest, WebError, WebResponse, json_tree_cost};
 
-/// Most bytes of a body that has no records.
+/// The maximum size of a request body that has no records.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// The same when it is parsed: enough for 25,000 offsets.
+/// The maximum size of such a body after parsing: enough for 25,000 offsets.
 const PARSED_BYTES_MAX: usize = 24 << 20;
 const JSON: &str = "application/json";
 
@@ -20,24 +20,24 @@ pub(super) type V2Response = Result<WebResponse, WebError>;
 pub(super) struct V2Call {
     pub proxy: Arc<RestProxy>,
     pub request: ServedRequest,
-    /// Of the route: topic and partition, or group and instance.
+    /// The route's path parameters: topic and partition, or group and instance.
     pub parameters: Vec<String>,
     response_type: &'static str,
 }
 
 impl V2Call {
-    /// Refuses a request whose answer the client would not take, before anything is done for it.
+    /// Rejects the request before doing any work if the client accepts none of the response's possible media types.
     pub fn new(proxy: Arc<RestProxy>, request: ServedRequest, parameters: Vec<String>) -> Result<V2Call, WebError> {
         let response_type = request.accepted(&media_types())?;
         Ok(V2Call { proxy, request, parameters, response_type })
     }
 
-    /// Status 200 with a value that holds no records.
+    /// A 200 response with a JSON value that contains no records.
     pub fn json(&self, value: &impl Serialize) -> V2Response {
         Ok(WebResponse::json(self.response_type, value))
     }
 
-    /// A body without records; null if there is none.
+    /// Reads and parses a body that has no records. Returns null if there is no body.
     pub async fn body(&mut self) -> Result<Json, WebError> {
         self.request.body.limit(BODY_BYTES_MAX);
         let body = self.request.body.whole(json_tree_cost).await?;

@@ -1,4 +1,4 @@
-//! Consumer instances: making and deleting one, its subscription, and its assignment.
+//! The handlers that create and delete a consumer instance, and manage its subscription and assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use ottla_client::{GroupConsumer, GroupConsumerSettings, ResetPolicy, TopicInter
 use ottla_schemas::json::Json;
 use ottla_web::{Operation, ResourceType, WebError, WebResponse, encode_segment};
 
-/// Of the name of a group or of an instance, and of a pattern.
+/// The maximum length of a group name, an instance name or a topic pattern.
 const NAME_BYTES_MAX: usize = 1000;
-/// Most topics of a subscription, and most partitions of a manual assignment.
+/// The maximum number of topics in a subscription, and of partitions in a manual assignment.
 const LISTED_MAX: usize = 10_000;
 const BYTES_MIN: [&str; 2] = ["fetch.min.bytes", "responseMinBytes"];
 const BYTES_MIN_MAX: i32 = 10_000_000;
@@ -68,7 +68,8 @@ pub(super) async fn create(mut call: V2Call) -> V2Response {
     call.json(&json!({ "instance_id": name, "base_uri": format!("{}/{path}", call.proxy.base_url(&call.request)) }))
 }
 
-/// It needs no right, so that an instance which has lost its rights can be ended.
+/// Deletes an instance. This requires no permission, so that an instance that has lost its permissions can still be
+/// deleted.
 pub(super) async fn delete(call: V2Call) -> V2Response {
     call.proxy.instances.remove(&key_of(&call)).await?;
     Ok(WebResponse::empty(204))
@@ -124,13 +125,14 @@ pub(super) async fn assignment(call: V2Call) -> V2Response {
     call.json(&json!({ "partitions": partitions.collect::<Vec<_>>() }))
 }
 
-/// The instance in the path. Its clients have the address of the request that made it, so this one is checked too.
+/// Looks up the instance in the path. Its clients use the address of the request that created it, so this request is
+/// authorized too.
 pub(super) fn instance_of(call: &V2Call) -> Result<Arc<RestInstance>, WebError> {
     let instance = call.proxy.instances.find(&key_of(call), &call.request.caller)?;
     may_consume(call).map(|()| instance)
 }
 
-/// The error for a request that the instance cannot serve as it is.
+/// The error for a request that the instance cannot serve in its current state.
 pub(super) fn illegal_state(why: &str) -> WebError {
     WebError::new(40903, format!("Illegal state: {why}"))
 }
@@ -160,7 +162,7 @@ fn exclusive() -> WebError {
     )
 }
 
-/// The meaning of a setting's word; the first is the default.
+/// Parses a setting whose value must be one of `words`. The first entry is the default.
 fn choice<T: Copy>(fields: &BodyFields<'_>, name: &str, words: &[(&str, T)]) -> Result<T, WebError> {
     let given = fields.text(name)?.unwrap_or(words[0].0).trim();
     words.iter().find(|(word, _)| word.eq_ignore_ascii_case(given)).map(|(_, meant)| *meant).ok_or_else(|| {
@@ -176,7 +178,7 @@ fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebE
     let bytes_min = number(BYTES_MIN)?.unwrap_or(-1);
     if !(-1..=BYTES_MIN_MAX).contains(&bytes_min) {
         let why = format!("Invalid consumer configuration: fetch.min.bytes must be from -1 to {BYTES_MIN_MAX}");
-        // Confluent's code does not begin with its status.
+        // Confluent's code for this error does not begin with its HTTP status.
         return Err(WebError { status: 422, ..WebError::new(40001, why) });
     }
     Ok(ReadHabits {
@@ -186,7 +188,7 @@ fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebE
     })
 }
 
-/// The subscription, and about the memory that its compiled pattern takes at most.
+/// Parses the subscription, and returns it with an approximate upper bound on the memory of its compiled pattern.
 fn smallest_interest(body: &Json) -> Result<(TopicInterest, usize), WebError> {
     let within = |bytes| interest_of(body, bytes).map(|interest| (interest, 4 * bytes));
     within(16 << 10).or_else(|_| within(256 << 10)).or_else(|_| within(4 << 20))

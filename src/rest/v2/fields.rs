@@ -1,6 +1,7 @@
-//! The fields of a request's JSON, with errors that name them. Pure.
+//! Reads the fields of a request's JSON body, with errors that name the field. Pure.
 //!
-//! As at Confluent, null is the same as absent, an unknown field is refused, and a number may come as a string.
+//! As in Confluent's proxy, null is the same as absent, an unknown field is rejected, and a number may be sent as a
+//! string.
 
 use std::fmt;
 
@@ -9,11 +10,11 @@ use ottla_client::PartitionName;
 use ottla_schemas::json::Json;
 use ottla_web::WebError;
 
-/// An object of a body.
+/// A JSON object in a request body.
 #[derive(Clone, Copy)]
 pub(super) struct BodyFields<'a> {
     json: &'a Json,
-    /// The list that it is in, and its place there.
+    /// The name of the list that contains the object, and its index in that list.
     place: Option<(&'a str, usize)>,
 }
 
@@ -21,7 +22,7 @@ pub(super) struct BodyFields<'a> {
 pub(super) struct FieldPath<'a>(Option<(&'a str, usize)>, &'a str);
 
 impl<'a> BodyFields<'a> {
-    /// A whole body, which has no other fields than the `known` ones. No body is as one without fields.
+    /// Wraps a whole body, which may have only the `known` fields. A missing body is treated as an empty object.
     pub fn of(body: &'a Json, known: &[&str]) -> Result<BodyFields<'a>, WebError> {
         match body {
             Json::Null | Json::Object(_) => BodyFields { json: body, place: None }.only(known),
@@ -37,12 +38,12 @@ impl<'a> BodyFields<'a> {
         FieldPath(self.place, name)
     }
 
-    /// The error for a field that is not as it must be.
+    /// The error for an invalid field.
     pub fn wrong(&self, name: &str, must: impl fmt::Display) -> WebError {
         WebError::new(422, format!("{} must {must}", FieldPath(self.place, name)))
     }
 
-    /// A string; a number or a boolean as its text.
+    /// Reads a string field. A number or a boolean is returned as its text.
     pub fn text(&self, name: &str) -> Result<Option<&'a str>, WebError> {
         match self.get(name) {
             None => Ok(None),
@@ -57,7 +58,7 @@ impl<'a> BodyFields<'a> {
         self.text(name).map_err(|_| wrong())?.map(|text| text.trim().parse().map_err(|_| wrong())).transpose()
     }
 
-    /// A number that must be there, and not below zero.
+    /// Reads a required, non-negative number.
     pub fn natural<T: std::str::FromStr + Default + PartialOrd>(&self, name: &str) -> Result<T, WebError> {
         self.number(name)?.filter(|number| *number >= T::default()).ok_or_else(|| self.wrong(name, "be 0 or more"))
     }
@@ -67,7 +68,7 @@ impl<'a> BodyFields<'a> {
         self.get(name).map(|value| value.as_array().ok_or_else(malformed)).transpose()
     }
 
-    /// A list of objects that have no other fields than the `known` ones.
+    /// Reads a list of objects, which may have only the `known` fields.
     pub fn objects(&self, name: &'a str, known: &[&str]) -> Result<Option<Vec<BodyFields<'a>>>, WebError> {
         let object = |(at, json): (usize, &'a Json)| match json {
             Json::Object(_) => BodyFields { json, place: Some((name, at)) }.only(known),
@@ -102,7 +103,7 @@ impl fmt::Display for FieldPath<'_> {
     }
 }
 
-/// The partitions of a body that has nothing else, and must have them.
+/// Reads the required `partitions` field from a body that may have no other fields.
 pub(super) fn partitions(body: &Json) -> Result<Vec<PartitionName>, WebError> {
     let fields = BodyFields::of(body, &["partitions"])?;
     let listed = fields.objects("partitions", &["topic", "partition"])?;

@@ -1,4 +1,4 @@
-//! Brokers, topics and partitions, as the caller may see them.
+//! Metadata about the brokers, topics and partitions that the caller may see.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +83,8 @@ async fn partition_in_path(call: &V2Call) -> Result<V2Partition, WebError> {
     found.ok_or_else(|| partition_not_found(&call.parameters[0], wanted))
 }
 
-/// Of the topic in the path. If that is unknown, Confluent passes on Kafka's error as 40403, not as its own 40401.
+/// The partitions of the topic in the path. For an unknown topic, Confluent's proxy passes on Kafka's error as 40403
+/// instead of using its own 40401.
 async fn partitions_of(call: &V2Call) -> Result<Vec<V2Partition>, WebError> {
     let name = &call.parameters[0];
     check_topic_name(name).map_err(|why| WebError::new(40002, format!("Topic name is invalid: {why}")))?;

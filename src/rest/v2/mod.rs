@@ -1,4 +1,4 @@
-//! Version 2 of the API: metadata, producing in five formats, and consumer instances. `routes` has the table.
+//! Version 2 of the API: metadata, producing in five formats, and consumer instances. The route table is in `routes`.
 
 mod call;
 mod consumers;

@@ -18,7 +18,7 @@ use ottla_web::{WebError, WebResponse};
 
 const OFFSET_FIELDS: &[&str] = &["topic", "partition", "offset", "metadata"];
 
-/// The body names the last offsets that were dealt with, so the next ones are committed.
+/// Commits offsets. The body specifies the last processed offsets, so each is committed plus one.
 pub(super) async fn commit(mut call: V2Call) -> V2Response {
     let instance = instance_of(&call)?;
     let body = call.body().await?;
@@ -44,7 +44,7 @@ pub(super) async fn committed(mut call: V2Call) -> V2Response {
     }
     let names = fields::partitions(&body)?;
     let found = instance.turn(&call.proxy.env).await?.consumer.committed(&names).await.map_err(instance_error)?;
-    // A partition can be named many times. Its metadata is then held as a value, and as text with escapes.
+    // A partition can be listed many times. Each time, its metadata is held both as a JSON value and as escaped text.
     let metadata_bytes: usize = names.iter().filter_map(|name| Some(found.get(name)?.metadata.len())).sum();
     let _memory = call.request.caller.memory().reserve(8 * metadata_bytes).await?;
     let offsets = names.iter().filter_map(|name| {
@@ -81,7 +81,7 @@ pub(super) async fn seek_to_end(call: V2Call) -> V2Response {
     seek_all(call, SeekTarget::End).await
 }
 
-/// As [`kafka_error`], for what a consumer meets.
+/// Like [`kafka_error`], but for the errors of a consumer instance.
 pub(super) fn instance_error(error: ClientError) -> WebError {
     match error.code() {
         ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => {
@@ -97,7 +97,7 @@ pub(super) fn instance_error(error: ClientError) -> WebError {
             40801,
             format!("Error deserializing {}. Seek past the record to continue.", String::from(error)),
         ),
-        // 40403 would say that the instance is gone.
+        // 40403 would mean that the instance no longer exists.
         ErrorCode::UnknownTopicOrPartition => WebError::new(40402, String::from(error)),
         ErrorCode::GroupIdNotFound => WebError::new(40002, String::from(error)),
         _ => kafka_error(error),
@@ -123,7 +123,7 @@ async fn move_to(mut turn: InstanceTurn, targets: BTreeMap<PartitionName, SeekTa
     Ok(WebResponse::empty(204))
 }
 
-/// A time by RFC 3339, or in seconds since the epoch.
+/// Parses a time in RFC 3339 format, or in seconds since the epoch.
 fn time_of(text: &str) -> Option<WallMillis> {
     let seconds = text.parse::<f64>().ok().filter(|seconds| seconds.is_finite());
     seconds.map(|seconds| (seconds * 1000.0).round() as WallMillis).or_else(|| parse_timestamp(text))

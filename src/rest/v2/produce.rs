@@ -1,6 +1,7 @@
-//! Producing: the records of a body, in the format of its `Content-Type`.
+//! Produces the records in a request body, in the format given by its `Content-Type`.
 //!
-//! Invariant: a body with a record that cannot be encoded stores nothing. Else each has its own outcome.
+//! Invariant: if any record in the body cannot be encoded, nothing is stored. Otherwise each record has its own
+//! outcome.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use ottla_schemas::SchemaType;
 use ottla_schemas::json::Json;
 use ottla_web::{WebError, json_cost};
 
-/// A record of three bytes takes hundreds in memory and in the answer.
+/// Limits the record count, because a three-byte record takes hundreds of bytes in memory and in the response.
 const RECORDS_MAX: usize = 100_000;
 const BODY_FIELDS: &[&str] = &["records", "key_schema", "key_schema_id", "value_schema", "value_schema_id"];
 /// With or without padding.
@@ -94,7 +95,7 @@ fn format_of(content_type: Option<String>) -> Result<EmbeddedFormat, WebError> {
     })
 }
 
-/// The records of a body. `encode` gets each record with the name `key`, and then `value`.
+/// Parses the records of a body. `encode` is called for each record with the name `key`, and then with `value`.
 fn records_of(
     body: &Json,
     partition: Option<i32>,
@@ -119,12 +120,13 @@ fn records_of(
     records.collect()
 }
 
-/// The body, if its records have the right shape: a request that is refused for that registers no schema.
+/// Returns the body if its records are well formed, so that a request rejected for malformed records registers no
+/// schema.
 fn with_records(body: Json) -> Result<Json, WebError> {
     records_of(&body, None, |_, _| Ok(None)).map(|_| body)
 }
 
-/// A key or a value in a format without a schema.
+/// Encodes a key or a value in a format that has no schema.
 fn plain(format: EmbeddedFormat, record: &BodyFields<'_>, name: &'static str) -> Result<Option<Bytes>, WebError> {
     let Some(data) = record.get(name) else { return Ok(None) };
     if format == EmbeddedFormat::Json {
@@ -166,7 +168,7 @@ async fn encode_by_schemas(
     Ok((records.await?, SchemaPair::clone(&schemas)))
 }
 
-/// The schema that a body names for its keys or values. One that comes as text is registered.
+/// Resolves the schema that a body specifies for its keys or values. A schema that is sent as text is registered.
 async fn schema_of(
     call: &V2Call,
     schema_type: SchemaType,
@@ -197,7 +199,7 @@ async fn schema_of(
     Ok(Some(found))
 }
 
-/// Version 2 knows three errors of a record: denied, worth another try, and all others.
+/// Version 2 distinguishes three errors for a record: denied, retriable, and all others.
 fn offset_of(outcome: Result<StoredRecord, WebError>) -> V2Offset {
     match outcome {
         Ok(stored) => {

@@ -1,8 +1,8 @@
-//! A read: the records that arrive until its timeout, or until it has enough.
+//! A consumer read, which collects records until it has enough or its timeout expires.
 //!
-//! Invariants: a read waits for records and for memory until its timeout, and for the schema registry a second longer
-//! at most. Records count as handed out only once the answer is whole, so a request that is abandoned before loses
-//! none. An error is the answer only if no record came before it; else the next read meets it.
+//! Invariants: a read waits for records and for memory until its timeout, and for the schema registry at most one
+//! second longer. Records count as consumed only once the response is complete, so a request that is abandoned earlier
+//! loses none. An error is returned only if no record precedes it; otherwise the next read encounters it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,13 +26,14 @@ use ottla_client::{ConsumedRecord, ConsumerReading, take_within};
 use ottla_registry::{SchemaRef, WantedSchema};
 use ottla_web::{Method, Operation, ResourceType, WebError, WebResponse, json_tree_cost};
 
-/// Without it, reads with a short timeout would never get a schema that this node has to ask for, nor decode.
+/// Without this grace period, reads with a short timeout could never fetch a schema that this node has to request, or
+/// decode records.
 const SCHEMA_GRACE: Duration = Duration::from_millis(500);
 const SMALL_RECORD_BYTES: usize = 16 << 10;
 const RECORD_BYTES_MAX: usize = 32 << 20;
-/// A record, its batch, and its text in Base64.
+/// Memory use as a multiple of the record size: the record, its batch, and its Base64 text.
 const RECORD_COPIES: usize = 4;
-/// What a read may take however little memory is free. The number of connections bounds such responses.
+/// The amount that a read may take regardless of free memory. The connection limit bounds the number of such responses.
 const SMALL_READ_BYTES: usize = 16 << 10;
 
 /// The limits of one read.
@@ -42,14 +43,14 @@ struct ReadBounds {
     habits: ReadHabits,
 }
 
-/// The body of an answer, which holds its memory until it is sent.
+/// A response body, which holds its memory reservation until it is sent.
 #[derive(Default)]
 struct RecordsBody {
     text: String,
     room: Vec<OwnedSemaphorePermit>,
-    /// Stands in for the last part of `room` if the pool has none.
+    /// Held instead of the last part of `room` if the pool had no free memory for it.
     at_work: Option<FairPermit>,
-    /// For a first record that is larger than `at_work` covers.
+    /// The reservation for a first record that is larger than `at_work` covers.
     of_large: Option<FairPermit>,
 }
 
@@ -80,7 +81,7 @@ pub(super) async fn read(call: V2Call) -> V2Response {
     Ok(WebResponse::new(200, content_type, Bytes::from_owner(body)).irrevocable())
 }
 
-/// As at Confluent, the three formats with a schema may stand for each other.
+/// Negotiates the response's media type. As in Confluent's proxy, the three schema formats are interchangeable.
 fn content_type(call: &V2Call, format: EmbeddedFormat) -> Result<&'static str, WebError> {
     let mut offered = vec![format.media_type()];
     match format {
@@ -162,7 +163,7 @@ async fn take(
     taken.map_err(instance_error)
 }
 
-/// The JSON of as many records as can be shown, and whether that is all. The others are put back.
+/// Renders as many records as possible as JSON, and returns whether that was all of them. The others are put back.
 async fn render(
     call: &V2Call,
     bounds: &ReadBounds,
@@ -206,7 +207,8 @@ async fn render(
     (rendered, is_whole)
 }
 
-/// How many of the records can be parsed as JSON, and the memory for the largest. A read's permit covers small ones.
+/// Returns how many of the records can be parsed as JSON, and a memory reservation for the largest. The read's own
+/// permit covers small records.
 async fn room_to_parse(
     call: &V2Call,
     records: &Arc<Vec<ConsumedRecord>>,
@@ -225,8 +227,8 @@ async fn room_to_parse(
     (first_large + usize::from(room.is_ok()), room.map(Some))
 }
 
-/// Checks that the caller of this request may read the record, which may have been fetched for an earlier one, and
-/// finds its schemas. `topics` are those that were checked before.
+/// Checks that the caller of this request may read the record, which may have been fetched for an earlier request, and
+/// looks up its schemas. `topics` holds the topics that were already checked.
 async fn prepare<'r>(
     call: &V2Call,
     bounds: &ReadBounds,

@@ -1,4 +1,4 @@
-//! Consumed records as JSON. Pure.
+//! Renders consumed records as JSON. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -13,23 +13,23 @@ use ottla_schemas::json::{Json, write_string};
 use ottla_web::WebError;
 
 pub(super) const PARTS: [&str; 2] = ["key", "value"];
-/// No further record is added to so much text: a few bytes of Avro can stand for much.
+/// No more records are added once the text reaches this size, because a few bytes of Avro can expand enormously.
 const TEXT_BYTES_MAX: usize = 16 << 20;
 
 /// The schemas of some records, by [`schema_key`].
 pub(super) type RecordSchemas = BTreeMap<(Option<i32>, [u8; 16]), FoundSchema>;
 
-/// The first records of a list.
+/// The JSON of the leading records of a list.
 #[derive(Default)]
 pub(super) struct RenderedRecords {
-    /// A comma and an object for each.
+    /// For each record, a comma followed by a JSON object.
     pub text: String,
     pub count: usize,
-    /// Why the next one is not among them, unless that is for lack of room or time.
+    /// The error that prevented rendering the next record. `None` if a size or time limit did.
     pub failure: Option<WebError>,
 }
 
-/// Records in a format without a schema.
+/// Renders records in a format that has no schema.
 pub(super) fn plain(records: &[ConsumedRecord], format: EmbeddedFormat) -> RenderedRecords {
     render(
         records,
@@ -52,7 +52,7 @@ pub(super) fn plain(records: &[ConsumedRecord], format: EmbeddedFormat) -> Rende
     )
 }
 
-/// Records whose schemas are all in `schemas`.
+/// Renders records whose schemas are all in `schemas`.
 pub(super) fn by_schemas(
     records: &[ConsumedRecord],
     schemas: &RecordSchemas,
@@ -68,7 +68,8 @@ pub(super) fn by_schemas(
     })
 }
 
-/// The key or the value with the name of its schema, which is in a header or in front of it; `None` for null.
+/// Returns the key or value with its schema reference, which is in a header or in a prefix of the data. `None` for
+/// null.
 pub(super) fn framed<'a>(record: &'a ConsumedRecord, part: &str) -> Result<Option<Framed<'a>>, WebError> {
     let name: &[u8] = if part == "key" { b"__key_schema_id" } else { b"__value_schema_id" };
     let header = record.headers.iter().rfind(|header| header.key == name).and_then(|header| header.value.as_deref());

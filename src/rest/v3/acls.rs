@@ -1,4 +1,4 @@
-//! ACLs: searching, creating and deleting them. An ACL has no name, so its URL is the search that finds it.
+//! The handlers that search, create and delete ACLs. An ACL has no name, so its URL is the search that finds it.
 
 use super::call::{CallOutcome, ClusterCall, bad_request, refused};
 use super::fields::{ObjectFields, TEXT_BYTES_MAX, choose};
@@ -11,16 +11,16 @@ use ottla_web::{ClusterList, WebError, WebQuery, WebResponse, encode_segment};
 
 const ACL: &str = "KafkaAcl";
 const ANY: &str = "ANY";
-/// The fields of a body, and the parameters of a search, in the order of links.
+/// The names of the body fields and search parameters, in the order in which they appear in links.
 const FIELDS: [&str; 7] =
     ["resource_type", "resource_name", "pattern_type", "principal", "host", "operation", "permission"];
 const NAME_MATCHES: &[NameMatch] =
     &[NameMatch::Applies, NameMatch::Exactly(PatternType::Literal), NameMatch::Exactly(PatternType::Prefixed)];
 
-/// The parameters of a request that make a filter.
+/// The query parameters that form an ACL filter.
 struct FilterQuery<'a> {
     query: &'a WebQuery,
-    /// A deletion must say `ANY` where a search may say nothing.
+    /// True for a deletion, which must specify `ANY` where a search may omit the parameter.
     is_strict: bool,
 }
 
@@ -126,7 +126,7 @@ fn match_name(name_match: NameMatch) -> &'static str {
     }
 }
 
-/// The answer with these ACLs, sorted by their fields.
+/// The response that lists these ACLs, sorted by their fields.
 fn listed(call: ClusterCall, list: ResourceList, mut acls: Vec<Acl>, memory: FairPermit) -> WebResponse {
     fn order(Acl { pattern, rule }: &Acl) -> (ResourceType, &str, PatternType, &AclRule) {
         (pattern.resource_type, &pattern.name, pattern.pattern_type, rule)
@@ -155,7 +155,7 @@ fn values(Acl { pattern, rule }: &Acl) -> [&str; 7] {
     ]
 }
 
-/// The search for these values of [`FIELDS`], encoded as Java encodes a form.
+/// The URL of a search for these values of [`FIELDS`], using Java's form encoding.
 fn url(call: &ClusterCall, values: [&str; 7]) -> String {
     let encoded = |value| encode_segment(value).replace("%20", "+").replace("%2A", "*").replace('~', "%7E");
     let pairs: Vec<_> = FIELDS.iter().zip(values).map(|(name, value)| format!("{name}={}", encoded(value))).collect();

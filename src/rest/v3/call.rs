@@ -1,4 +1,5 @@
-//! One request to v3 as its handler sees it: the names in its path, its body, and a client with the caller's rights.
+//! The context that a handler receives for one v3 request: its path parameters, its body, and a client with the
+//! caller's permissions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use ottla_client::{ClientError, KafkaClient, RetryPolicy, TopicDescription, is_r
 use ottla_schemas::json::Json;
 use ottla_web::{ServedRequest, WebError, WebResponse, json_cost};
 
-/// Of a body that holds no records.
+/// The maximum size of a request body that has no records.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-/// A topic that does not exist is an answer here, and no reason to ask again.
+/// An unknown topic is a final result here, so it is not retried.
 const RETRIES: RetryPolicy = RetryPolicy {
     is_retriable: |code| code != ErrorCode::UnknownTopicOrPartition && is_retriable(code),
     timeout: Duration::from_secs(30),
@@ -30,12 +31,12 @@ pub(super) struct ClusterCall {
     pub request: ServedRequest,
     pub client: KafkaClient,
     pub cluster: ResourceLink,
-    /// The parameters of the path, by the names in its row.
+    /// The path parameters, by their names in the route.
     parameters: Vec<(&'static str, String)>,
 }
 
 impl ClusterCall {
-    /// Refuses a request for another cluster, and one that accepts no JSON. `values` are the parameters of `path`.
+    /// Rejects a request that is for another cluster or does not accept JSON. `values` are the parameters of `path`.
     pub fn new(
         proxy: Arc<RestProxy>,
         request: ServedRequest,
@@ -60,22 +61,22 @@ impl ClusterCall {
         }
     }
 
-    /// A parameter of the path, if the row has it.
+    /// A path parameter, if the route has it.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         self.parameters.iter().find(|(other, _)| *other == name).map(|(_, value)| value.as_str())
     }
 
-    /// A parameter that the row is known to have.
+    /// A path parameter that the route is known to have.
     pub fn name(&self, name: &str) -> &str {
         self.parameter(name).unwrap_or_default()
     }
 
-    /// A parameter that is the number of a broker or a partition. Any other text names nothing.
+    /// A path parameter that is a broker ID or a partition index. Non-numeric text results in a 404.
     pub fn number(&self, name: &str) -> Result<i32, WebError> {
         self.name(name).parse().map_err(|_| not_found())
     }
 
-    /// The topic of the path.
+    /// Describes the topic in the path.
     pub async fn topic(&self, with_operations: bool) -> Result<TopicDescription, WebError> {
         let names = [self.name("topic")];
         self.client
@@ -86,7 +87,7 @@ impl ClusterCall {
             .ok_or_else(unknown_topic)
     }
 
-    /// Refuses a body that is declared to be anything but JSON.
+    /// Rejects a body whose declared content type is not JSON.
     pub fn check_content_type(&self) -> Result<(), WebError> {
         match self.request.content_type() {
             Some(other) if other != JSON => Err(WebError::new(415, "HTTP 415 Unsupported Media Type")),
@@ -94,7 +95,7 @@ impl ClusterCall {
         }
     }
 
-    /// The body of a request for administration: an object with none but the `known` fields.
+    /// Reads the body of an admin request: an object that may have only the `known` fields.
     pub async fn fields(&mut self, known: &[&str]) -> Result<ObjectFields, WebError> {
         self.request.body.limit(BODY_BYTES_MAX);
         let body = self.json().await?.ok_or_else(empty_body)?;
@@ -112,7 +113,7 @@ impl ClusterCall {
         Ok(Some(json).filter(|json| *json != Json::Null))
     }
 
-    /// An object of an answer, with the fields that all have.
+    /// Starts a response object with the fields that all resources have.
     pub fn resource(&self, kind: &str, link: &ResourceLink) -> ResourceJson {
         ResourceJson::new(kind, link, &self.proxy.cluster_id)
     }
@@ -124,7 +125,7 @@ pub(super) fn parse(text: &[u8]) -> Result<Json, WebError> {
     Json::parse(text).map_err(bad_request)
 }
 
-/// The answer to a call that failed, with the broker's own sentence if it sent one.
+/// The HTTP error for a failed Kafka call, with the broker's own error message if it sent one.
 pub(super) fn refused(error: ClientError) -> WebError {
     match &error {
         ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => {

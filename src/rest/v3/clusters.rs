@@ -27,7 +27,7 @@ pub(super) async fn describe_broker(call: ClusterCall) -> CallOutcome {
     Ok(broker(&call, &live_broker(&call).await?).answer())
 }
 
-/// The broker of the path. One that is down cannot be told from one that never was.
+/// The broker in the path. A broker that is down cannot be distinguished from one that never existed.
 pub(super) async fn live_broker(call: &ClusterCall) -> Result<BrokerDescription, WebError> {
     let id = BrokerId(call.number("broker")?);
     let brokers = call.client.describe_cluster().await.map_err(refused)?.brokers;

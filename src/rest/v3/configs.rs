@@ -1,4 +1,4 @@
-//! The settings of a topic, of a broker, and the defaults of all brokers. The path of a request says which.
+//! Topic settings, broker settings, and cluster-wide broker defaults. The request path determines which are meant.
 
 use std::collections::BTreeSet;
 use std::vec::IntoIter;
@@ -16,10 +16,10 @@ use ottla_web::{ClusterList, WebError, WebResponse};
 
 const OF_TOPIC: &str = "KafkaTopicConfig";
 const OF_BROKER: &str = "KafkaBrokerConfig";
-/// The settings of so many topics are about 2 MB of JSON.
+/// The settings of this many topics are about 2 MB of JSON.
 const TOPICS_A_PIECE: usize = 100;
 
-/// The answer with the settings of all topics, which is too large to be held: 20 kB for each topic.
+/// The streamed response with the settings of all topics. At 20 kB per topic, it is too large to hold in memory.
 struct TopicConfigPieces {
     call: ClusterCall,
     /// `None` after the last piece.
@@ -58,8 +58,8 @@ pub(super) async fn list_of_brokers(call: ClusterCall) -> CallOutcome {
     Ok(list.answer([]))
 }
 
-/// Topics whose settings the caller may not see are left out. An error after the first piece ends the answer with its
-/// list still open, which no client takes for whole.
+/// Lists the settings of all topics, omitting topics whose settings the caller may not see. An error after the first
+/// chunk ends the response with its JSON list unterminated, so no client mistakes it for complete.
 pub(super) async fn list_of_topics(call: ClusterCall) -> CallOutcome {
     let _memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
     let topics = call.client.describe_topics(None, false).await.map_err(refused)?;
@@ -125,7 +125,7 @@ async fn configs(call: &ClusterCall, of: &ConfigResource) -> Result<Vec<ConfigDe
 
 async fn change(call: &ClusterCall, changes: &[ConfigChange], validate_only: bool) -> CallOutcome {
     let of = owner(call).await?;
-    // A default of brokers is described only once it is set.
+    // A cluster-wide broker default is described only once it has been set.
     if of != ConfigResource::BrokerDefaults {
         check_names(call, &of, changes).await?;
     }
@@ -133,7 +133,7 @@ async fn change(call: &ClusterCall, changes: &[ConfigChange], validate_only: boo
     Ok(WebResponse::empty(204))
 }
 
-/// Refuses the change of a setting that is not described.
+/// Rejects a change to a setting that the broker does not describe.
 async fn check_names(call: &ClusterCall, of: &ConfigResource, changes: &[ConfigChange]) -> Result<(), WebError> {
     let known: BTreeSet<_> = configs(call, of).await?.into_iter().map(|config| config.effective.name).collect();
     match changes.iter().find(|change| !known.contains(&change.name)) {
@@ -149,7 +149,7 @@ fn setting(name: String, value: Option<String>) -> Result<ConfigChange, WebError
     }
 }
 
-/// The kind of a resource's settings, the object that has them, and their noun in links.
+/// Returns the `kind` of a resource's settings, the link of the object that owns them, and their noun in links.
 fn naming(call: &ClusterCall, of: &ConfigResource) -> (&'static str, ResourceLink, &'static str) {
     match of {
         ConfigResource::Topic(name) => (OF_TOPIC, call.cluster.one("topic", name), "config"),

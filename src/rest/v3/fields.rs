@@ -1,7 +1,7 @@
-//! The fields of an object in a request's body. Every error names the field by its path. Pure.
+//! Reads the fields of an object in a request body. Every error identifies the field by its path. Pure.
 //!
 //! As in Confluent's proxy, null is the same as an absent field, a number or a boolean may be written as a string and
-//! the other way round, and an unknown field is refused.
+//! vice versa, and an unknown field is rejected.
 
 use std::fmt::Display;
 
@@ -22,7 +22,7 @@ pub(super) struct ObjectFields {
 pub(super) type FieldOutcome<T> = Result<Option<T>, WebError>;
 
 impl ObjectFields {
-    /// Refuses anything but an object with none but the `known` fields.
+    /// Rejects `value` unless it is an object that has only `known` fields.
     pub fn new(path: String, value: Json, known: &[&str]) -> Result<ObjectFields, WebError> {
         let Json::Object(fields) = value else {
             let name = if path.is_empty() { "The body" } else { &path };
@@ -35,7 +35,7 @@ impl ObjectFields {
         }
     }
 
-    /// A field that must be there, as one of the other methods reads it.
+    /// Reads a required field with `read`, which is one of the other methods.
     pub fn required<T>(
         &mut self,
         name: &str,
@@ -80,18 +80,18 @@ impl ObjectFields {
         })
     }
 
-    /// The one of `choices` whose name is given, in any case.
+    /// Returns the entry of `choices` whose name matches the field, ignoring case.
     pub fn choice<T: Copy>(&mut self, name: &str, choices: &[T], name_of: fn(T) -> &'static str) -> FieldOutcome<T> {
         let Some(given) = self.text(name)? else { return Ok(None) };
         choose(&given, choices, name_of).map(Some).map_err(|why| self.invalid(name, why))
     }
 
-    /// An object with none but the `known` fields.
+    /// Reads an object, which may have only the `known` fields.
     pub fn object(&mut self, name: &str, known: &[&str]) -> FieldOutcome<ObjectFields> {
         self.take(name).map(|value| ObjectFields::new(self.path_of(name), value, known)).transpose()
     }
 
-    /// An array of objects with none but the `known` fields.
+    /// Reads an array of objects, which may have only the `known` fields.
     pub fn objects(&mut self, name: &str, known: &[&str]) -> FieldOutcome<Vec<ObjectFields>> {
         let Some(value) = self.take(name) else { return Ok(None) };
         let Json::Array(items) = value else { return Err(self.invalid(name, "must be an array")) };
@@ -100,7 +100,7 @@ impl ObjectFields {
         items.map(|(place, item)| ObjectFields::new(format!("{path}[{place}]"), item, known).map(Some)).collect()
     }
 
-    /// A field as `convert` takes it. `rule` says what is wrong with a value that it does not take.
+    /// Reads a field with `convert`. `rule` is the error text for a value that `convert` does not accept.
     pub fn read<T>(
         &mut self,
         name: &str,
@@ -110,7 +110,7 @@ impl ObjectFields {
         self.take(name).map(|value| convert(value).ok_or_else(|| self.invalid(name, rule))).transpose()
     }
 
-    /// The refusal of a field.
+    /// The error for an invalid field.
     pub fn invalid(&self, name: &str, why: impl Display) -> WebError {
         WebError::new(400, format!("{} {why}", self.path_of(name)))
     }
@@ -120,13 +120,13 @@ impl ObjectFields {
     }
 }
 
-/// A number, or a string that holds one, if it is whole and fits.
+/// Parses a number or a numeric string, if it is an integer that fits in `T`.
 pub(super) fn whole_number<T: TryFrom<i64>>(value: &Json) -> Option<T> {
     let (Json::Number(text) | Json::String(text)) = value else { return None };
     T::try_from(text.parse::<i64>().ok()?).ok()
 }
 
-/// The one of `choices` with the `given` name, in any case. The error follows the name of a field.
+/// Returns the entry of `choices` with the `given` name, ignoring case. The error text is meant to follow a field name.
 pub(super) fn choose<T: Copy>(given: &str, choices: &[T], name_of: fn(T) -> &'static str) -> Result<T, String> {
     let names = || choices.iter().map(|choice| name_of(*choice)).collect::<Vec<_>>().join(", ");
     let found = choices.iter().copied().find(|choice| name_of(*choice).eq_ignore_ascii_case(given));

@@ -1,7 +1,7 @@
-//! Consumer groups of both protocols, their members, and what each member is assigned.
+//! Consumer groups of both protocols, their members, and each member's assignment.
 //!
-//! A group of another kind, such as that of Kafka Connect's workers, does not exist here. Nor does one that the caller
-//! may not describe, as in Confluent's proxy.
+//! Groups of other kinds, such as that of Kafka Connect's workers, are treated as nonexistent. So are groups that the
+//! caller may not describe, as in Confluent's proxy.
 
 use super::call::{CallOutcome, ClusterCall, not_found, refused};
 use super::resources::{ResourceJson, ResourceLink, ResourceList};
@@ -51,7 +51,7 @@ pub(super) async fn describe_assignment(call: ClusterCall) -> CallOutcome {
     Ok(assignment(&call, &member, &partition).answer())
 }
 
-/// The group of the path.
+/// Describes the group in the path.
 pub(super) async fn named_group(call: &ClusterCall) -> Result<GroupMembership, WebError> {
     let id = call.name("group");
     let found = match call.client.describe_group(id).await {
@@ -62,12 +62,12 @@ pub(super) async fn named_group(call: &ClusterCall) -> Result<GroupMembership, W
     found.ok_or_else(|| WebError::new(404, format!("Consumer Group {id} could not be found.")))
 }
 
-/// The link of the group of the path.
+/// The link to the group in the path.
 pub(super) fn group_link(call: &ClusterCall) -> ResourceLink {
     call.cluster.one("consumer-group", call.name("group"))
 }
 
-/// The link of the lag of the group of the path in one partition.
+/// The link to one partition's lag for the group in the path.
 pub(super) fn lag_link(call: &ClusterCall, of: &PartitionName) -> ResourceLink {
     group_link(call).one("lag", &of.topic).one("partition", of.partition)
 }

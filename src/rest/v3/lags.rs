@@ -1,4 +1,4 @@
-//! How far a consumer group is behind, in each partition for which it has committed an offset.
+//! A consumer group's lag in each partition for which it has committed an offset.
 //!
 //! `lag = max(0, last stable offset - committed offset)`.
 

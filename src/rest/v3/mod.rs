@@ -1,12 +1,12 @@
-//! Version 3 of the API: administration, and producing as a stream. This file has the table of its routes.
+//! Version 3 of the API: administration, and streaming produce. This file contains its route table.
 //!
 //! ```text
 //!  clusters  topics  partitions  configs  acls  groups  lags     administration
 //!  produce   splitter  records  record_input                     producing
-//!  call      resources   fields                                  a request; the objects of an answer; those of a body
+//!  call      resources   fields                                  request context; response objects; body fields
 //! ```
 //!
-//! Invariant: nothing here decides a permission. The broker refuses what the caller's client may not do.
+//! Invariant: nothing here makes authorization decisions. The broker denies whatever the caller's client may not do.
 
 mod acls;
 mod call;
@@ -42,7 +42,7 @@ macro_rules! routes {
     };
 }
 
-/// The first row that fits is taken, so a row with `-` comes before the one with a name in its place.
+/// The first matching route wins, so a route with `-` comes before the one with a parameter in the same position.
 const ROUTES: &[WebRoute<CallHandler>] = routes! {
     "GET" "" clusters::list;
     "GET" "/{cluster}" clusters::describe;
@@ -97,7 +97,7 @@ const ROUTES: &[WebRoute<CallHandler>] = routes! {
     "POST" "/{cluster}/topics/{topic}/records:batch" produce::batch;
 };
 
-/// Answers a request whose path begins with `/v3`.
+/// Handles a request whose path begins with `/v3`.
 pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> CallOutcome {
     let (row, values) = route(ROUTES, &request)?;
     let call = ClusterCall::new(proxy, request, row.path, values)?;

@@ -16,7 +16,7 @@ use ottla_web::{ClusterList, WebError};
 const PARTITION: &str = "KafkaPartition";
 const REPLICA: &str = "KafkaReplica";
 const REASSIGNMENT: &str = "KafkaReassignment";
-/// The times that stand for the two ends of a partition.
+/// The special timestamps that request the start and the end of a partition.
 const LOG_START: i64 = -2;
 pub(super) const LOG_END: i64 = -1;
 /// The only `offset_type`.
@@ -66,7 +66,7 @@ pub(super) async fn describe_replica(call: ClusterCall) -> CallOutcome {
     Ok(replica(&call, call.name("topic"), &found, broker).answer())
 }
 
-/// Only of the topics that the caller may describe.
+/// Lists a broker's replicas, limited to the topics that the caller may describe.
 pub(super) async fn list_replicas_of_broker(call: ClusterCall) -> CallOutcome {
     let broker = live_broker(&call).await?.id;
     let memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
@@ -77,7 +77,8 @@ pub(super) async fn list_replicas_of_broker(call: ClusterCall) -> CallOutcome {
     Ok(list.stream(hosted.map(move |(topic, partition)| replica(&call, &topic, &partition, broker)), memory))
 }
 
-/// Of one topic, or of all. Confluent's lists put `reassignments` into their names, though no route has that plural.
+/// Lists the reassignments of one topic or of all topics. Confluent's lists use `reassignments` in their links,
+/// although no route has that plural.
 pub(super) async fn list_reassignments(call: ClusterCall) -> CallOutcome {
     let wanted = call.parameter("topic");
     let url = call.cluster.one("topic", wanted.unwrap_or("-")).below("partitions/-/reassignments");
@@ -99,7 +100,7 @@ pub(super) async fn describe_reassignment(call: ClusterCall) -> CallOutcome {
     Ok(reassignment(&call, topic, found, "reassignment").answer())
 }
 
-/// The partition of the path.
+/// Describes the partition in the path.
 async fn named_partition(call: &ClusterCall) -> Result<PartitionDescription, WebError> {
     let topic = call.name("topic");
     let index = call.number("partition")?;

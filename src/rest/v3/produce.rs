@@ -1,10 +1,10 @@
-//! The two routes that produce: a stream of records, and a batch.
+//! The two produce routes: a stream of records, and a batch.
 //!
-//! A stream is stored window by window. While one window is stored the next is read, so a lone record does not wait,
-//! and a fast sender gets large batches.
+//! A stream is stored one window of records at a time. The next window is read while the current one is being stored,
+//! so a single record does not wait, and a fast sender gets large batches.
 //!
-//! Invariants: answers leave in the order of the records. A stream holds two windows, and reads no further while its
-//! client does not take the answers.
+//! Invariants: responses are sent in record order. A stream holds two windows, and stops reading while its client is
+//! not reading the responses.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -29,21 +29,23 @@ use ottla_base::memory::FairPermit;
 use ottla_schemas::json::Json;
 use ottla_web::{RequestBody, WebError, WebResponse, json_cost};
 
-/// A window takes no further record beyond either. On a small node it has a thousandth of the memory for HTTP.
+/// A window accepts no more records once it reaches either limit. On a small node, its size is a thousandth of the
+/// memory for HTTP.
 const WINDOW_BYTES_MAX: usize = 1 << 20;
 const WINDOW_RECORDS: usize = 10_000;
 const BATCH_ENTRIES_MAX: usize = 10_000;
 /// How long a window waits for memory before its stream ends.
 const MEMORY_WAIT: Duration = Duration::from_secs(30);
-/// A text, its parsed and its decoded form, and its batch.
+/// Memory use as a multiple of the text size: the text, its parsed form, its decoded form, and its batch.
 const COPIES: usize = 4;
-/// A sender that pauses for this long may be waiting for its answers.
+/// A sender that pauses for this long may be waiting for its responses.
 const SENDER_PAUSE_MAX: Duration = Duration::from_secs(1);
 const STREAM_DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How long a body is read after its stream has ended. To close a socket with unread bytes may lose the last answer.
+/// How long a body is drained after its stream has ended. Closing a socket with unread bytes may lose the last
+/// response.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// How a stream ends after some records; `None` if it goes on.
+/// How a stream ends after some records; `None` if it continues.
 type StreamEnd = Option<Result<(), WebError>>;
 
 /// The reading side of a stream.
@@ -123,8 +125,9 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
     Ok(WebResponse::stream(JSON, stream::iter(held).map(|(responses, _permit)| responses).chain(responses)))
 }
 
-/// Stores records without beginning the response, while they keep arriving and memory is ample. A proxy such as nginx
-/// stops sending a body when its response begins. Returns the answers, and whether these are the last.
+/// Stores records without starting the response, as long as they keep arriving and enough memory is free. A proxy such
+/// as nginx stops sending a request body once the response starts. Returns the buffered responses, and whether they are
+/// the last.
 async fn hold_responses(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
     let env = &target.proxy.env;
     let mut held = Vec::new();
@@ -180,7 +183,7 @@ impl RecordFeed {
         }
     }
 
-    /// Adds a record to the window, or takes a piece of the body, or notes the end. Safe to cancel.
+    /// Adds a record to the window, reads a chunk of the body, or marks the end of the stream. Safe to cancel.
     async fn read(&mut self) {
         if let Some(text) = self.splitter.next_text() {
             return self.window.push(text);
@@ -226,7 +229,8 @@ impl TextWindow {
         self.text.extend_from_slice(&text);
     }
 
-    /// The records up to the first text that is no JSON, and the end of the stream if it is in this window.
+    /// Parses the records up to the first invalid JSON text. Also returns the end of the stream if it is in this
+    /// window.
     fn read(self) -> (Vec<Result<RecordInput, WebError>>, StreamEnd) {
         let mut inputs = Vec::with_capacity(self.records.len());
         for text in self.records.into_iter().map(|record| &self.text[record]) {
@@ -239,7 +243,7 @@ impl TextWindow {
             let Ok(json) = json else { return (inputs, Some(json.map(drop))) };
             let input = ObjectFields::new(String::new(), json, &ENTRY_FIELDS[1..]);
             let input = input.and_then(|mut fields| RecordInput::read(&mut fields));
-            // In a stream, an unknown field has the code of every other malformed record.
+            // In a stream, an unknown field gets the same error code as any other malformed record.
             inputs.push(input.map_err(|error| WebError::new(400, error.message)));
         }
         (inputs, self.end)
@@ -253,7 +257,8 @@ fn target(call: &mut ClusterCall) -> Result<ProduceTarget, WebError> {
     Ok(ProduceTarget { proxy: call.proxy.clone(), caller: call.request.caller.clone(), topic })
 }
 
-/// Waits for a record, and stores all that have come. Returns their answers, and whether these are the last.
+/// Waits for a record, then stores all records that have arrived. Returns their responses, and whether they are the
+/// last.
 async fn response_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes, bool) {
     feed.await_record().await;
     feed.fill().now_or_never();
@@ -286,7 +291,7 @@ async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, boo
     (responses.into(), has_ended)
 }
 
-/// Reserves the memory for storing a window, if the login is still valid.
+/// Reserves the memory for storing a window, and checks that the caller's authentication is still valid.
 async fn admit(target: &ProduceTarget, window: &TextWindow) -> Result<FairPermit, WebError> {
     let cost = COPIES * window.text.len() + json_cost(&window.text);
     let room = target.caller.memory().reserve_within(cost, MEMORY_WAIT).await?;
@@ -296,7 +301,7 @@ async fn admit(target: &ProduceTarget, window: &TextWindow) -> Result<FairPermit
     Ok(room)
 }
 
-/// The ids and the records of a batch. An entry that is malformed refuses all.
+/// Parses the IDs and records of a batch. One malformed entry rejects the whole batch.
 fn read_batch(body: Json) -> Result<(Vec<String>, Vec<RecordInput>), WebError> {
     let mut fields = ObjectFields::new(String::new(), body, &["entries"])?;
     let entries = fields.required("entries", |fields, name| fields.objects(name, ENTRY_FIELDS))?;

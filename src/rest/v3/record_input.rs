@@ -13,7 +13,7 @@ use ottla_schemas::SchemaType;
 use ottla_schemas::json::Json;
 use ottla_web::WebError;
 
-/// The fields of an entry of a batch. Those of a record in a stream are the same without the first.
+/// The fields of a batch entry. A record in a stream has the same fields except the first.
 pub(super) const ENTRY_FIELDS: &[&str] = &["id", "partition_id", "headers", "key", "value", "timestamp"];
 const PART_FIELDS: &[&str] =
     &["type", "subject", "subject_name_strategy", "schema_id", "schema_version", "schema", "data"];
@@ -35,7 +35,7 @@ pub(super) struct RecordPart {
     pub data: Json,
 }
 
-/// How `data` becomes bytes.
+/// How `data` is encoded to bytes.
 pub(super) enum PartEncoding {
     Plain(PartType),
     BySchema(SchemaChoice),
@@ -50,7 +50,7 @@ pub(super) enum PartType {
     Schema(SchemaType),
 }
 
-/// Which schema a key or a value asks for.
+/// The schema that a key or a value requests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct SchemaChoice {
     pub subject: SubjectChoice,
@@ -154,7 +154,7 @@ fn subject(part: &'static str, fields: &mut ObjectFields) -> Result<SubjectChoic
     }
 }
 
-/// `type` and `schema` go together: a schema that is registered has its type.
+/// `type` and `schema` must be given together, because a registered schema already has a type.
 fn schema(schema_type: Option<SchemaType>, fields: &mut ObjectFields) -> Result<SchemaSource, WebError> {
     let id = fields.number("schema_id")?;
     let version = fields.number("schema_version")?;

@@ -1,7 +1,8 @@
-//! Stores the records of a batch, or of one window of a stream: looks up their schemas, encodes them, produces them.
+//! Stores the records of a batch, or of one window of a stream: looks up their schemas, encodes them, and produces
+//! them.
 //!
-//! Invariants: every record gets an outcome of its own, in their order. A schema is looked up once for all of them, and
-//! again for the next window, so a stream follows new versions and changed ACLs.
+//! Invariants: every record gets its own outcome, in order. A schema is looked up once for all of these records, and
+//! again for the next window, so a stream picks up new versions and ACL changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use ottla_registry::{FoundSchema, SchemaWorker, WantedSchema};
 use ottla_schemas::json::Json;
 use ottla_web::{Caller, WebError};
 
-/// Of a message about a schema, which every record of a window may repeat.
+/// The maximum length of a schema error message, which may be repeated for every record of a window.
 const MESSAGE_CHARS_MAX: usize = 1000;
 
 /// A topic, and who writes to it.
@@ -31,7 +32,7 @@ pub(super) struct ProduceTarget {
     pub topic: String,
 }
 
-/// What an answer says of a record that is stored.
+/// The response entry for a stored record.
 #[derive(Serialize)]
 pub(super) struct RecordReceipt<'a> {
     cluster_id: &'a str,
@@ -66,7 +67,8 @@ type ChosenSchemas = BTreeMap<SchemaChoice, Result<FoundSchema, WebError>>;
 type EncodedRecord = (ProxyRecord, [Option<PartReceipt>; 2]);
 
 impl ProduceTarget {
-    /// The outcome of each record; one that is an error already keeps it. `bytes` is the size of their text.
+    /// Stores the records and returns the outcome of each. An input that is already an error keeps that error. `bytes`
+    /// is the size of the records' text.
     pub async fn store(
         &self,
         inputs: Vec<Result<RecordInput, WebError>>,
@@ -99,7 +101,7 @@ impl ProduceTarget {
         outcomes.into_iter().map(receipt).collect()
     }
 
-    /// In the order of the records, which decides the versions of new schemas.
+    /// Looks up the schemas in record order, which determines the versions of newly registered schemas.
     async fn choose_schemas(&self, inputs: &[Result<RecordInput, WebError>]) -> ChosenSchemas {
         let mut schemas = ChosenSchemas::new();
         for input in inputs {
@@ -166,7 +168,7 @@ impl ProduceTarget {
     }
 }
 
-/// There is a `worker` if there are `schemas`.
+/// Encodes all records. `worker` must be set if `schemas` is not empty.
 fn encode_all(
     inputs: Vec<Result<RecordInput, WebError>>,
     schemas: &ChosenSchemas,
@@ -201,7 +203,7 @@ fn encode_part(
                 bytes.map_err(|why| bad_request(format_args!("{name}.data does not match its schema: {why}")))?;
             let schema =
                 SchemaReceipt { subject: found.subject.clone(), schema_id: found.id, schema_version: found.version };
-            // Null must fit the schema, and is stored as null all the same, so that it can be a tombstone.
+            // Null must match the schema, but is still stored as null so that it can be a tombstone.
             ((data != Json::Null).then(|| bytes.into()), PartType::Schema(found.schema_type), Some(schema))
         }
     };
@@ -231,7 +233,7 @@ fn schema_error(choice: &SchemaChoice, error: WebError) -> WebError {
     }
 }
 
-/// For one record, Confluent's proxy moves the codes of status 422 into the message.
+/// In the error for a single record, Confluent's proxy moves the codes of status 422 into the message.
 fn record_error(error: WebError) -> WebError {
     match error.status {
         422 => WebError::new(422, format!("Error: {} : {}", error.code, error.message)),

@@ -1,6 +1,6 @@
-//! The objects of v3's answers, and the two names of each: its URL and its Confluent resource name (CRN). Pure.
+//! The objects in v3 responses, and the two names of each: its URL and its Confluent resource name (CRN). Pure.
 //!
-//! Objects are written as text at once, so that a list of many costs no more memory than its answer.
+//! Objects are serialized to text immediately, so that a long list takes no more memory than its response.
 
 use std::fmt::Display;
 
@@ -16,7 +16,7 @@ use ottla_web::{WebResponse, encode_segment};
 pub(super) const JSON: &str = "application/json";
 const RESOURCES_A_PIECE: usize = 200;
 
-/// Where an object is found, and what it is called.
+/// The URL and the CRN of an object.
 #[derive(Clone, Debug)]
 pub(super) struct ResourceLink {
     pub url: String,
@@ -24,10 +24,10 @@ pub(super) struct ResourceLink {
     pub crn: String,
 }
 
-/// An object without its closing brace.
+/// A serialized JSON object without its closing brace.
 pub(super) struct ResourceJson(Vec<u8>);
 
-/// A list whose text is taken as a whole, or piece by piece.
+/// A serialized list, whose text is taken either all at once or in chunks.
 pub(super) struct ResourceList {
     text: Vec<u8>,
     is_empty: bool,
@@ -41,14 +41,14 @@ impl ResourceLink {
         }
     }
 
-    /// One of the things of a type in this object: `{url}/{noun}s/{name}` and `{crn}/{noun}={name}`.
+    /// The link to one member of a collection in this object: `{url}/{noun}s/{name}` and `{crn}/{noun}={name}`.
     pub fn one(&self, noun: &str, name: impl Display) -> ResourceLink {
         let name = name.to_string();
         let url = format!("{}/{noun}s/{}", self.url, encode_segment(&name));
         ResourceLink { url, crn: format!("{}/{noun}={name}", self.crn) }
     }
 
-    /// The only thing of its name in this object.
+    /// The link to a singleton subresource of this object.
     pub fn part(&self, name: &str) -> ResourceLink {
         ResourceLink { url: self.below(name), crn: format!("{}/{name}", self.crn) }
     }
@@ -98,7 +98,7 @@ impl ResourceJson {
         self.with(name, url.into().map(|related| ResourceRelation { related }))
     }
 
-    /// This object as an answer with status 200.
+    /// Converts this object into a response with status 200.
     pub fn answer(mut self) -> WebResponse {
         self.0.push(b'}');
         WebResponse::new(200, JSON, self.0)
@@ -110,7 +110,7 @@ impl ResourceJson {
 }
 
 impl ResourceList {
-    /// A list of objects of a `kind`. It is never divided into pages, so `next` is null.
+    /// A list of objects of a `kind`. It is never paginated, so `next` is null.
     pub fn new(kind: &str, url: &str) -> ResourceList {
         #[derive(Serialize)]
         struct ResourcePage<'a> {
@@ -123,7 +123,7 @@ impl ResourceList {
         ResourceList { text, is_empty: true }
     }
 
-    /// An object that has nothing but `data`.
+    /// A list whose object has only the `data` field.
     pub fn bare() -> ResourceList {
         ResourceList { text: b"{\"data\":[".to_vec(), is_empty: true }
     }
@@ -138,18 +138,19 @@ impl ResourceList {
         }
     }
 
-    /// The text since the last call.
+    /// Takes the text written since the last call.
     pub fn take(&mut self) -> Bytes {
         std::mem::take(&mut self.text).into()
     }
 
-    /// The rest of the text.
+    /// Closes the list and returns the remaining text.
     pub fn close(mut self) -> Bytes {
         self.text.extend_from_slice(b"]}");
         self.text.into()
     }
 
-    /// This list with further objects that are written as the client reads. `memory` is that of their source.
+    /// Streams this list followed by `resources`, which are serialized as the client reads. `memory` is the reservation
+    /// for their source data.
     pub fn stream(
         mut self,
         resources: impl Iterator<Item = ResourceJson> + Send + 'static,
@@ -169,7 +170,7 @@ impl ResourceList {
         WebResponse::stream(JSON, stream::iter(pieces))
     }
 
-    /// This list with these further objects, as an answer with status 200.
+    /// Appends `resources` and converts the list into a response with status 200.
     pub fn answer(mut self, resources: impl IntoIterator<Item = ResourceJson>) -> WebResponse {
         self.extend(resources);
         WebResponse::new(200, JSON, self.close())

@@ -1,16 +1,16 @@
-//! Cuts a sequence of JSON objects, which arrives in pieces of any size, into the text of each. Pure.
+//! Splits a sequence of JSON objects, which arrives in chunks of any size, into the text of each object. Pure.
 //!
-//! It only counts brackets; the parser judges each text. Where the input cannot be JSON any more, the text ends at
-//! once, so that a missing quote or brace is reported before the sender stops.
+//! It only counts brackets; the parser validates each text. As soon as the input can no longer be valid JSON, the
+//! current text ends, so that a missing quote or brace is reported before the sender stops.
 //!
-//! Invariant: each byte is looked at once.
+//! Invariant: each byte is examined once.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 /// White space, and the bytes of a byte order mark.
 const BETWEEN_OBJECTS: &[u8] = b" \t\r\n\xef\xbb\xbf";
 
-/// The bytes of a stream that are not handed out yet.
+/// Buffers the bytes of a stream that have not been returned yet.
 #[derive(Default)]
 pub(super) struct JsonSplitter {
     buffer: BytesMut,
@@ -20,11 +20,11 @@ pub(super) struct JsonSplitter {
 /// How far the first object of the buffer has been read.
 #[derive(Default)]
 struct ObjectScan {
-    /// One beyond the buffer if that ends in a backslash.
+    /// The next byte to scan. It is one past the end of the buffer if the buffer ends in a backslash.
     position: usize,
     depth: usize,
     is_in_string: bool,
-    /// The last byte outside strings that was no white space.
+    /// The last non-whitespace byte outside a string.
     last: u8,
 }
 
@@ -33,12 +33,12 @@ impl JsonSplitter {
         self.buffer.extend_from_slice(piece);
     }
 
-    /// Bytes that are pushed and not handed out.
+    /// The number of bytes that were pushed but not yet returned.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next object, or text that is certainly broken; `None` until more is pushed.
+    /// Returns the next object, or text that is definitely malformed. Returns `None` if more input is needed.
     pub fn next_text(&mut self) -> Option<Bytes> {
         if self.scan.position == 0 {
             let blank = self.buffer.iter().take_while(|byte| BETWEEN_OBJECTS.contains(byte)).count();
@@ -49,7 +49,7 @@ impl JsonSplitter {
         Some(self.buffer.split_to(length).freeze())
     }
 
-    /// Half an object that is left at the end of the stream, once [`JsonSplitter::next_text`] has no more.
+    /// Returns the incomplete object left at the end of the stream, once [`JsonSplitter::next_text`] has no more.
     pub fn finish(&mut self) -> Option<Bytes> {
         Some(std::mem::take(self).buffer.freeze()).filter(|rest| !rest.is_empty())
     }

@@ -1,7 +1,7 @@
-//! Topics: describing, creating, growing and deleting them.
+//! The handlers that describe, create and delete topics, and add partitions.
 //!
-//! The controller decides a change, and this node learns of it a moment later. The answer waits for that, so that the
-//! caller's next request to this node sees the change.
+//! The controller makes a change, and this node learns of it shortly afterwards. The response waits for that, so that
+//! the caller's next request to this node sees the change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use ottla_web::{ClusterList, WebError, WebResponse};
 const TOPIC: &str = "KafkaTopic";
 const PLAN_FIELDS: &[&str] =
     &["topic_name", "partitions_count", "replication_factor", "replicas_assignments", "configs", "validate_only"];
-/// How often and how long this node is asked whether it knows of a change.
+/// How often and for how long this node is polled until it knows of a change.
 const CATCHING_UP: RetryPolicy = RetryPolicy {
     backoff_min: Duration::from_millis(5),
     backoff_max: Duration::from_millis(100),
@@ -73,7 +73,7 @@ fn asks_for_operations(call: &ClusterCall) -> bool {
     ["include_authorized_operations", "includeAuthorizedOperations"].iter().any(|name| call.request.query.flag(name))
 }
 
-/// Waits until this node counts as many partitions as `is_seen` expects, or cannot tell.
+/// Waits until the partition count known to this node satisfies `is_seen`, or cannot be determined.
 async fn await_change(call: &ClusterCall, topic: &str, is_seen: impl Fn(i32) -> bool) {
     let names = [topic];
     let mut backoff = CATCHING_UP.begin(&call.proxy.env);
@@ -99,7 +99,7 @@ fn plan(fields: &mut ObjectFields) -> Result<TopicPlan, WebError> {
         let value = config.text("value")?.ok_or_else(null)?;
         settings.push((name, value));
     }
-    // An assignment says both numbers, and the controller refuses them beside it.
+    // An assignment implies both counts, and the controller rejects a request that also specifies them.
     let (partitions, replicas) = if assignment.is_empty() { (partitions, replicas) } else { (None, None) };
     Ok(TopicPlan { name, partitions, replicas, assignment, settings })
 }
@@ -114,7 +114,8 @@ fn assignment(value: Json) -> Option<Vec<Vec<i32>>> {
     partitions.keys().copied().eq(0..partitions.len()).then(|| partitions.into_values().collect())
 }
 
-/// For a caller who may create a topic but not see its settings: 0 stands for the cluster's default.
+/// The topic size to report to a caller who may create a topic but not see its settings. 0 stands for the cluster
+/// default.
 fn planned_size(plan: &TopicPlan) -> TopicSize {
     match plan.assignment.first() {
         Some(brokers) => TopicSize { partitions: plan.assignment.len() as i32, replicas: brokers.len() as i16 },

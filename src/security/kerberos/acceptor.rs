@@ -1,7 +1,7 @@
-//! The broker's side of a GSSAPI login. Pure.
+//! The broker's side of GSSAPI authentication. Pure.
 //!
 //! Invariants: the client's name comes only from the ticket, which the KDC encrypted with this broker's key. Nothing is
-//! remembered about a client before its ticket and its authenticator have been decrypted.
+//! stored about a client until its ticket and its authenticator have been decrypted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use ottla_base::timestamps::timestamp_text;
 
 /// "No security layer", and the buffer size that Kafka sends with it.
 const OFFER: [u8; 4] = [NO_SECURITY_LAYER, 1, 0, 0];
-/// The channel bindings with their length, and the flags.
+/// The size of the channel bindings, their length field and the flags.
 const GSS_CHECKSUM_BYTES_MIN: usize = 24;
 const GSS_FLAGS_AT: usize = 20;
 const GSS_MUTUAL: u8 = 2;
@@ -38,7 +38,7 @@ pub struct KerberosAcceptor {
     pub(super) encryption_types: Vec<i64>,
 }
 
-/// One login.
+/// The broker's side of one GSSAPI exchange.
 pub struct KerberosExchange {
     acceptor: Arc<KerberosAcceptor>,
     replays: Arc<Mutex<ReplayCache>>,
@@ -53,7 +53,7 @@ pub enum KerberosStep {
     Continue(Vec<u8>),
     /// The client is authenticated as this user.
     Done(String),
-    /// With the reason, for the log.
+    /// Authentication failed for this reason, which is for the log.
     Rejected(String),
     /// The authenticator was used before. Two honest clients can collide, so they must be able to retry.
     Replayed(String),
@@ -142,7 +142,8 @@ impl KerberosExchange {
 }
 
 impl KerberosAcceptor {
-    /// As in Java, the key decides whether a ticket is for this broker. An alias of its principal has the same key.
+    /// As in Java, the key determines whether a ticket is for this broker. An alias of the broker's principal has the
+    /// same key.
     fn decrypt_ticket(&self, request: &ApRequest<'_>) -> Result<Vec<u8>, String> {
         let ticket = &request.ticket;
         let own = &self.keytab.principal;

@@ -18,7 +18,7 @@ const CONTEXT: u8 = 0xa0;
 #[derive(Clone, Copy)]
 pub struct Asn1<'a>(pub &'a [u8]);
 
-/// The fields of a sequence, by their numbers. No Kerberos type has a higher one than 12.
+/// The fields of a sequence, indexed by field number. No Kerberos type has a field number above 12.
 pub struct Asn1Fields<'a>([Option<Asn1<'a>>; 13]);
 
 impl<'a> Asn1<'a> {
@@ -80,7 +80,7 @@ impl<'a> Asn1<'a> {
         Some(u32::from_be_bytes(std::array::from_fn(|at| bits.get(at).copied().unwrap_or(0))))
     }
 
-    /// `20260205191400Z`, in milliseconds since 1970.
+    /// Parses a time such as `20260205191400Z` into milliseconds since 1970.
     pub fn time_ms(self) -> Option<i64> {
         let digits = self.content(TIME)?.strip_suffix(b"Z")?;
         let text =
@@ -133,7 +133,7 @@ pub fn flags(bits: u32) -> Vec<u8> {
     der::value(BIT_STRING, &[&[0], &bits.to_be_bytes()])
 }
 
-/// The fraction of a second is dropped.
+/// Encodes a time, dropping fractions of a second.
 pub fn time(at_ms: i64) -> Vec<u8> {
     der::value(TIME, &[timestamp_text(at_ms / 1000 * 1000).replace(['-', ':', 'T'], "").as_bytes()])
 }

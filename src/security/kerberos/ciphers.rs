@@ -27,7 +27,7 @@ impl CipherKey {
     }
 }
 
-/// `encryption type 23 (RC4)`.
+/// Formats an encryption type for messages, such as `encryption type 23 (RC4)`.
 pub fn encryption_type_name(number: i64) -> String {
     let name = match number {
         1..=3 => "DES",

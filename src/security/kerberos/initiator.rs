@@ -1,7 +1,8 @@
-//! The client's side of Kerberos: the requests to the KDC (RFC 4120, sections 3.1 and 3.3), and the GSSAPI login.
+//! The client's side of Kerberos: the requests to the KDC (RFC 4120, sections 3.1 and 3.3), and GSSAPI authentication.
 //!
 //! Invariants: the caller does the I/O. A ticket is accepted only with the nonce and the service that were requested.
-//! The broker proves that it has its key by the checksum of its offer, which uses a new subkey for each login.
+//! The broker proves that it has its key through the checksum of its security layer offer, which uses a new subkey for
+//! each authentication.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,9 +37,9 @@ pub struct KerberosClient {
     pub kdcs: Vec<(String, u16)>,
     /// The index of the KDC that responded last.
     pub preferred_kdc: AtomicUsize,
-    /// By service. It is never locked across I/O.
+    /// Cached tickets by service. The lock is never held across I/O.
     pub tickets: parking_lot::Mutex<BTreeMap<KerberosName, Arc<KerberosTicket>>>,
-    /// One exchange with the KDC at a time.
+    /// Allows only one exchange with the KDC at a time.
     pub turn: tokio::sync::Semaphore,
     pub(super) principal: KerberosName,
     pub(super) service_name: String,
@@ -84,7 +85,7 @@ pub enum InitialResponse {
     PreauthenticationRequired(i64),
 }
 
-/// One login to a broker.
+/// The client's side of one GSSAPI exchange with a broker.
 pub struct KerberosLogin {
     pub first_token: Vec<u8>,
     key: CipherKey,
@@ -122,7 +123,7 @@ impl KerberosClient {
         }
     }
 
-    /// The AS-REQ. `preauthentication` is the encryption type that the KDC has asked for, if any.
+    /// Builds the AS-REQ. `preauthentication` is the encryption type that the KDC requested, if any.
     pub fn initial_request(&self, keytab: &Keytab, preauthentication: Option<i64>, now_ms: i64) -> KdcExchange<'_> {
         let types = Vec::from_iter(self.encryption_types.iter().copied().filter(|it| keytab.key(*it, 0).is_some()));
         let mut exchange = self.exchange(self.ticket_granting_service(), now_ms);
@@ -133,7 +134,7 @@ impl KerberosClient {
         exchange
     }
 
-    /// The TGS-REQ.
+    /// Builds the TGS-REQ.
     pub fn service_request(&self, granting: &KerberosTicket, service: KerberosName, now_ms: i64) -> KdcExchange<'_> {
         let mut exchange = self.exchange(service, now_ms);
         let body = exchange.body(None, &self.encryption_types);
@@ -217,7 +218,7 @@ impl KdcExchange<'_> {
         Ok(KerberosTicket { client, renew_ms: renew_ms.into(), end_ms, key, encoded: encoded.to_vec() })
     }
 
-    /// RFC 4120, section 7.5.9.
+    /// Describes a KDC error code (RFC 4120, section 7.5.9).
     fn error_text(&self, code: i64) -> String {
         let client = &self.client.principal;
         let service = &self.service;
@@ -282,7 +283,7 @@ fn kdc_request(kind: u8, preauthentication: Option<(u8, Vec<u8>)>, body: Vec<u8>
     asn1::message(kind, &[(1, asn1::integer(PROTOCOL_VERSION)), (2, asn1::integer(kind)), (3, list), (4, body)])
 }
 
-/// The error code, if a response of the KDC is an error.
+/// The error code, if the KDC's response is an error.
 pub fn kdc_error_code(response: &[u8]) -> Option<i64> {
     kdc_error(response).map(|(code, _)| code)
 }
@@ -300,7 +301,7 @@ fn preauthentication_types(hints: &[u8]) -> Option<Vec<i64>> {
     Asn1(info).items()?.into_iter().map(|entry| entry.fields()?.get(0)?.integer()).collect()
 }
 
-/// The digits below a millisecond are random, so that simultaneous logins do not look like replays.
+/// The sub-millisecond digits are random, so that simultaneous authentications do not look like replays.
 fn microseconds(now_ms: i64) -> i64 {
     now_ms.rem_euclid(1000) * 1000 + i64::from(random_number() % 1000)
 }

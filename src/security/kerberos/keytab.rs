@@ -23,7 +23,7 @@ const EARLY_RELOAD_PAUSE_MS: u64 = 100;
 pub struct Keytab {
     pub(super) principal: KerberosName,
     pub path: String,
-    /// The highest version first.
+    /// The keys with their versions, highest version first.
     keys: ArcSwap<Vec<(u32, CipherKey)>>,
     /// Held while the file is read, so that older contents never replace newer ones.
     reading: Mutex<()>,
@@ -68,7 +68,7 @@ impl Keytab {
                 entry.put_u16(text.len() as u16);
                 entry.put_slice(text.as_bytes());
             }
-            // The name type, the time of writing, and the low byte of the version.
+            // The name type, the timestamp, and the low byte of the version.
             entry.put_slice(&[0, 0, 0, 1, 0, 0, 0, 0, *version as u8]);
             entry.put_u16(key.encryption_type() as u16);
             entry.put_u16(key.0.key().len() as u16);
@@ -136,7 +136,7 @@ fn entry(mut rest: &[u8]) -> Option<KeytabEntry<'_>> {
     let mut text = || counted(&mut rest).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let realm = text()?;
     let parts = (0..part_count).map(|_| text()).collect::<Option<_>>()?;
-    // The name type and the time of writing.
+    // Skip the name type and the timestamp.
     rest.split_off(..8)?;
     let short_version = rest.try_get_u8().ok()?;
     let encryption_type = rest.try_get_i16().ok()?.into();

@@ -45,7 +45,7 @@ pub struct TicketContent<'a> {
 pub struct Authenticator<'a> {
     pub client: KerberosName,
     pub checksum: Option<(i64, &'a [u8])>,
-    /// The client's time, in whole seconds and further microseconds.
+    /// The client's time in whole seconds; `microseconds` holds the fraction.
     pub time_ms: i64,
     pub microseconds: i64,
     pub subkey: Option<(i64, &'a [u8])>,
@@ -66,7 +66,7 @@ impl<'a> EncryptedPart<'a> {
         asn1::fields(&[(0, asn1::integer(key.encryption_type())), (2, asn1::bytes(&key.0.encrypt(usage, plain)))])
     }
 
-    /// `None` unless it was encrypted with this key, for this usage, and is unchanged.
+    /// Returns `None` unless the data was encrypted with this key, for this usage, and is unmodified.
     pub fn decrypt(&self, key: &CipherKey, usage: u32) -> Option<Vec<u8>> {
         key.0.decrypt(usage, self.cipher).ok().filter(|_| self.encryption_type == key.encryption_type())
     }
@@ -135,7 +135,7 @@ impl<'a> Authenticator<'a> {
         )
     }
 
-    /// The `AP-REP` that proves to the client that the service could read this.
+    /// The `AP-REP` that proves to the client that the service could decrypt this authenticator.
     pub fn reply(&self, session_key: &CipherKey, sequence: u32) -> Vec<u8> {
         let times =
             [(0, asn1::time(self.time_ms)), (1, asn1::integer(self.microseconds)), (3, asn1::integer(sequence))];

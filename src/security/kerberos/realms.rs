@@ -18,7 +18,7 @@ pub struct KerberosRealms {
     path: String,
     /// The path of each relation, such as `["realms", "EXAMPLE.COM", "kdc"]`, and its value, in the file's order.
     relations: Vec<(Vec<String>, String)>,
-    /// The files that have been read, which limits `include`.
+    /// The number of files read so far, which limits `include`.
     file_count: usize,
     has_skipped_directory: bool,
 }
@@ -105,7 +105,7 @@ impl KerberosRealms {
         Ok(kdcs)
     }
 
-    /// The realm that `[domain_realm]` gives a host or the closest of its domains.
+    /// The realm that `[domain_realm]` assigns to a host or to its closest parent domain.
     pub(super) fn realm_of_host(&self, host: &str) -> Option<&str> {
         let domains = host.match_indices('.').flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
         std::iter::once(host).chain(domains).find_map(|domain| self.values(&["domain_realm", domain]).next())
@@ -159,7 +159,7 @@ impl KerberosRealms {
     fn add_directory(&mut self, directory: &str, read_file: ReadFile<'_>) -> Result<(), String> {
         match read_file(directory).map_err(|why| why.kind()) {
             Err(ErrorKind::IsADirectory) => {}
-            // It may restrict the encryption types.
+            // The directory's files may restrict the encryption types, so it must not be skipped.
             Err(ErrorKind::PermissionDenied) => return Err(format!("includedir {directory}: permission denied")),
             _ => {
                 self.has_skipped_directory = true;

@@ -1,17 +1,17 @@
-//! The authenticators that a node has accepted, so that a recorded login cannot be repeated. Pure.
+//! The authenticators that a node has accepted, so that a recorded authentication cannot be replayed. Pure.
 //!
-//! Invariants: an authenticator is rejected a second time for as long as its time is acceptable. When the cache is
-//! full, only the principals with the most entries are affected.
+//! Invariants: a reused authenticator is rejected for as long as its timestamp is acceptable. When the cache is full,
+//! only the principals with the most entries are affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::names::KerberosName;
 
-/// About 12 MB, which is enough for 800 logins per second with the default clock skew.
+/// About 12 MB, which is enough for 800 authentications per second with the default clock skew.
 const ENTRIES_MAX: usize = 250_000;
 const SWEEP_INTERVAL_MS: i64 = 10_000;
 
-/// One for all listeners of a node.
+/// The replay cache, shared by all listeners of a node.
 #[derive(Default, Debug)]
 pub struct ReplayCache {
     by_client: BTreeMap<KerberosName, ClientAuthenticators>,
@@ -21,9 +21,9 @@ pub struct ReplayCache {
 
 #[derive(Default, Debug)]
 struct ClientAuthenticators {
-    /// The time at which each one stops being acceptable, and its hash.
+    /// The expiry time and hash of each authenticator.
     seen: BTreeSet<(i64, u128)>,
-    /// Those that expire at this time or before it may have been evicted.
+    /// Authenticators that expire at or before this time may have been evicted.
     evicted_ms: i64,
 }
 
@@ -43,7 +43,7 @@ impl ReplayCache {
     }
 
     fn sweep(&mut self, now_ms: i64) {
-        // Concurrent logins read the clock at slightly different times.
+        // Concurrent authentications read the clock at slightly different times.
         let before_ms = now_ms - SWEEP_INTERVAL_MS;
         self.by_client.retain(|_, of_client| {
             of_client.seen = of_client.seen.split_off(&(before_ms, 0));
@@ -53,8 +53,8 @@ impl ReplayCache {
         self.swept_ms = now_ms;
     }
 
-    /// Drops the older half of the entries of each principal that has more than half as many as the largest. So one
-    /// scan frees enough, even if very many principals have few entries each.
+    /// Drops the older half of the entries of each principal that has more than half as many as the largest. This way
+    /// one scan frees enough space, even if very many principals have few entries each.
     fn evict(&mut self) {
         let most = self.by_client.values().map(|of_client| of_client.seen.len()).max().unwrap_or(0);
         for large in self.by_client.values_mut().filter(|of_client| of_client.seen.len() * 2 > most) {

@@ -1,6 +1,6 @@
 //! Reads the options of `Krb5LoginModule` and the `sasl.kerberos.*` settings.
 //!
-//! Invariant: no option is needed to make a login secure, so options that Java does not know are ignored, as in Java.
+//! Invariant: no option is needed to make authentication secure, so unknown options are ignored, as in Java.
 
 use std::time::Duration;
 
@@ -53,7 +53,8 @@ impl<'a> KerberosModule<'a> {
         Ok(KerberosAcceptor { keytab, session_max, position, rules, clock_skew_ms, encryption_types })
     }
 
-    /// The service name of a node's connections defaults to that of the node's own principal.
+    /// Builds the client settings. For a node's connections, the service name defaults to that of the node's own
+    /// principal.
     pub fn client(self, settings: &BrokerSettings, is_node: bool) -> Result<KerberosClient, String> {
         let (principal, source) = match self.keytab()? {
             Some(keytab) => (keytab.principal.clone(), TicketSource::Keytab(keytab)),

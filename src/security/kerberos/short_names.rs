@@ -1,12 +1,12 @@
 //! `sasl.kerberos.principal.to.local.rules`, which map a Kerberos principal to a user name. Pure.
 //!
-//! Invariant: a rule gives the name that it gives in Kafka, or the client is rejected.
+//! Invariant: a rule produces the same name as in Kafka, or the client is rejected.
 
 use super::names::KerberosName;
 use crate::mapping;
 use ottla_config::{JavaPattern, Replacement, java_replace_first};
 
-/// The rules. The first one that matches decides.
+/// The mapping rules. The first matching rule applies.
 #[derive(Debug)]
 pub struct ShortNameRules {
     default_realm: Option<String>,
@@ -20,7 +20,7 @@ struct ShortNameRule {
     part_count: usize,
     format: String,
     filter: Option<JavaPattern>,
-    /// With true if every match is replaced.
+    /// The pattern, the replacement, and whether to replace every match.
     substitution: Option<(JavaPattern, Vec<Replacement>, bool)>,
     change_case: fn(&str) -> String,
 }
@@ -40,7 +40,7 @@ impl ShortNameRules {
         self.default_realm.is_none() && self.rules.iter().all(Option::is_none)
     }
 
-    /// The error is for the log.
+    /// Maps a principal to a user name. The error is for the log.
     pub fn short_name(&self, name: &KerberosName) -> Result<String, String> {
         let fails = |why: &str| format!("sasl.kerberos.principal.to.local.rules cannot map principal {name}: {why}");
         let is_simple = |text: &String| !text.is_empty() && !text.contains(['/', '@']);

@@ -1,4 +1,4 @@
-//! Logins between the initiator and the acceptor, with tickets that the test issues itself.
+//! Tests of authentication between the initiator and the acceptor, with tickets that the tests issue themselves.
 
 use std::sync::Arc;
 

@@ -14,7 +14,7 @@ struct CacheEntry<'a> {
     ticket: &'a [u8],
 }
 
-/// The ticket-granting ticket of the cache's default principal that lasts longest. It may have expired.
+/// The longest-lasting ticket-granting ticket of the cache's default principal. It may have expired.
 pub fn cached_ticket(bytes: &[u8]) -> Result<KerberosTicket, String> {
     let (client, entries) = entries(bytes).ok_or("not a credential cache (format version 4)")?;
     let service = KerberosName::ticket_granting(&client.realm);
@@ -43,10 +43,10 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<CacheEntry<'a>> {
     let client = principal(rest)?;
     let service = principal(rest)?;
     let key = (rest.try_get_i16().ok()?.into(), counted(rest)?);
-    // The times of authentication and of the start.
+    // Skip the authentication time and the start time.
     rest.split_off(..8)?;
     let end_ms = i64::from(rest.try_get_u32().ok()?) * 1000;
-    // The limit of renewals, and flags.
+    // Skip the renewal deadline and the flags.
     rest.split_off(..9)?;
     // The addresses, and then the authorization data.
     for _ in 0..2 {

@@ -13,7 +13,7 @@ pub const GSS_CHECKSUM: i64 = 0x8003;
 /// The bit for "no security layer" in the first byte of the offer and of the choice (RFC 4752, section 3.3).
 pub const NO_SECURITY_LAYER: u8 = 1;
 
-/// The sender of a wrap token. Its number is the token's flags.
+/// The sender of a wrap token. The discriminant is the token's flags byte.
 #[derive(Clone, Copy)]
 pub enum TokenSender {
     Client = 0,
@@ -36,7 +36,7 @@ impl TokenSender {
         [&self.prefix()[..], &[0, checksum.len() as u8, 0, 0], &sequence, payload, &checksum].concat()
     }
 
-    /// The payload of a wrap token whose checksum is right. Clients disagree about the sequence number, so it is not
+    /// The payload of a wrap token whose checksum is valid. Clients disagree about the sequence number, so it is not
     /// checked; each side sends only one such token.
     pub fn unwrap(self, key: &CipherKey, token: &[u8]) -> Option<Vec<u8>> {
         let (counts, rest) = token.strip_prefix(&self.prefix()[..])?.split_first_chunk::<4>()?;
@@ -52,7 +52,7 @@ impl TokenSender {
         [5, 4, self as u8, 0xff]
     }
 
-    /// It covers the payload, and then the header with zeros in place of the two counts.
+    /// The checksum covers the payload, followed by the header with zeros in place of the two counts.
     fn checksum(self, key: &CipherKey, sequence: &[u8; 8], payload: &[u8]) -> Vec<u8> {
         let usage = match self {
             TokenSender::Broker => 22,

@@ -11,19 +11,19 @@ use crate::material::{self, End, ReadFile, Surroundings, material_of};
 use crate::tls::TlsClient;
 use ottla_config::{ClientSettings, Config, SecurityProtocol};
 
-/// Connections of this process to a listener of other nodes.
+/// The security settings for this process's connections to a listener of other nodes.
 #[derive(Clone, Debug, Default)]
 pub struct OutgoingSecurity {
-    /// The listener of the other nodes, whose settings count.
+    /// The name of the other nodes' listener, whose settings apply.
     pub(super) listener: String,
     pub tls: Option<Arc<TlsClient>>,
-    /// The user and password of the start; see [`OutgoingSecurity::credentials`].
+    /// The user name and password at startup; see [`OutgoingSecurity::credentials`].
     pub login: Option<Login>,
     pub(super) credentials: Arc<ArcSwapOption<OutgoingLogin>>,
 }
 
 impl OutgoingSecurity {
-    /// How a client connects whose settings are those of a listener.
+    /// The connection settings for a client that uses a listener's settings.
     pub fn of_client(
         config: &Config,
         listener: &str,
@@ -34,7 +34,7 @@ impl OutgoingSecurity {
         OutgoingSecurity::of_node(config, listener, credentials(config, listener, mechanism, &logins)?, read_file)
     }
 
-    /// How a command connects. The error names the setting.
+    /// The connection settings for a CLI command. The error names the setting.
     pub fn of_command(client: &ClientSettings, read_file: ReadFile<'_>) -> Result<OutgoingSecurity, String> {
         let around = Surroundings { java: &client.java, read_file };
         let login = || LoginReader::new(around).of_client(&client.security, &client.mechanism);
@@ -43,7 +43,7 @@ impl OutgoingSecurity {
         Ok(OutgoingSecurity::new("", client.protocol.has_tls().then(tls).transpose()?, credentials))
     }
 
-    /// True if a login reads a token, an assertion or a Kerberos credential cache from a file.
+    /// True if authentication reads a token, an assertion or a Kerberos credential cache from a file.
     pub fn reads_files(&self) -> bool {
         if let Some(OutgoingLogin::Kerberos(client)) = outgoing_login(self) {
             return matches!(client.source, TicketSource::Cache(_));
@@ -56,7 +56,7 @@ impl OutgoingSecurity {
         }
     }
 
-    /// What a new connection logs in with; `None` without SASL.
+    /// The credentials that a new connection authenticates with; `None` without SASL.
     pub fn credentials(&self) -> Option<Arc<Credentials>> {
         Some(match outgoing_login(self)? {
             OutgoingLogin::Base(credentials) => credentials,
@@ -93,7 +93,7 @@ pub fn outgoing_login(security: &OutgoingSecurity) -> Option<OutgoingLogin> {
     security.credentials.load().as_deref().cloned().or_else(of_start)
 }
 
-/// How this node logs in to a listener. A node that is alone may do without, as in Kafka.
+/// How this node authenticates to a listener. As in Kafka, a standalone node does not need credentials.
 pub(super) fn credentials(
     config: &Config,
     listener: &str,

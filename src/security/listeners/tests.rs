@@ -1,4 +1,4 @@
-//! Settings of listeners, read with samples for files.
+//! Tests of the listener security settings, using sample files.
 
 use std::time::Duration;
 

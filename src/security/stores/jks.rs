@@ -1,4 +1,4 @@
-//! Java's own stores: JKS, and JCEKS, which differs in its first bytes and in how it protects keys.
+//! Java's own keystore formats: JKS, and JCEKS, which differs in its magic number and in how it protects keys.
 
 use aws_lc_rs::digest;
 use openssl::hash::{MessageDigest, hash};
@@ -10,7 +10,7 @@ use crate::{Secret, der};
 const MAGIC_BYTES: usize = 4;
 const WRONG_PASSWORD: &str = "cannot decrypt the private key: wrong password?";
 
-/// True for a file of either kind.
+/// True for a JKS or JCEKS file.
 pub fn is_one(bytes: &[u8]) -> bool {
     bytes.starts_with(&[0xfe, 0xed, 0xfe, 0xed]) || bytes.starts_with(&[0xce; MAGIC_BYTES])
 }
@@ -21,7 +21,7 @@ pub enum JksEntry {
     Trusted(CertificateDer<'static>),
 }
 
-/// Takes fields off the front of a JKS file.
+/// Reads the fields of a JKS file in order.
 struct JksReader<'a>(&'a [u8]);
 
 impl<'a> JksReader<'a> {
@@ -37,7 +37,7 @@ impl<'a> JksReader<'a> {
 
     fn certificate(&mut self, version: usize) -> Result<CertificateDer<'static>, String> {
         if version > 1 {
-            // Its type, which is always X.509.
+            // Skip the certificate type, which is always X.509.
             let length = self.number(2)?;
             self.take(length)?;
         }
@@ -54,12 +54,12 @@ fn sha1(parts: &[&[u8]]) -> Vec<u8> {
 
 const SHA1_BYTES: usize = 20;
 
-/// A password as JKS hashes it.
+/// Encodes a password as JKS does before hashing it.
 fn utf16(password: &Secret) -> Vec<u8> {
     String::from_utf8_lossy(&password.0).encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// The entries of a file. Without a password its checksum is not looked at.
+/// Parses the entries of a file. Without a password, the checksum is not verified.
 pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>, String> {
     let (content, checksum) = bytes.split_last_chunk::<SHA1_BYTES>().ok_or("unexpected end of file")?;
     if let Some(password) = password
@@ -74,7 +74,7 @@ pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
     let mut entries = Vec::new();
     for _ in 0..count {
         let kind = fields.number(4)?;
-        // Its name and its date.
+        // Skip the entry's alias and date.
         let name = fields.number(2)?;
         fields.take(name + 8)?;
         entries.push(match kind {
@@ -98,7 +98,7 @@ pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
     Ok(entries)
 }
 
-/// The key of an entry, in PKCS8.
+/// Decrypts the key of an entry, and returns it in PKCS8 format.
 pub fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     /// PBEWithMD5AndTripleDES.
     const OF_JCEKS: &[u8] = b"\x2b\x06\x01\x04\x01\x2a\x02\x13\x01";
@@ -112,7 +112,8 @@ pub fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String>
     }
 }
 
-/// Undoes the protection of JCEKS: each half of the salt is hashed with the password, and both are key and vector.
+/// Decrypts a JCEKS key. Each half of the salt is hashed with the password, and the two results form the key and the
+/// IV.
 fn decrypted(parameters: &[u8], content: &[u8], password: &Secret) -> Option<Vec<u8>> {
     /// As in Java.
     const ROUNDS_MAX: u32 = 5_000_000;
@@ -133,7 +134,7 @@ fn decrypted(parameters: &[u8], content: &[u8], password: &Secret) -> Option<Vec
     der::first(&plain).is_some_and(|whole| whole.rest.is_empty()).then_some(plain)
 }
 
-/// Undoes the protection of JKS: a salt, the key under a stream of hashes, and a checksum.
+/// Decrypts a JKS key, which is stored as a salt, the key masked with a stream of hashes, and a checksum.
 fn unmasked(content: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     let parts = content.split_first_chunk::<SHA1_BYTES>();
     let parts = parts.and_then(|(salt, rest)| Some((salt, rest.split_last_chunk::<SHA1_BYTES>()?)));

@@ -1,7 +1,7 @@
-//! Stores in PKCS12, and what Java takes for their entries.
+//! Reads PKCS12 stores, and interprets their entries as Java does.
 //!
-//! `p12_keystore` tells which certificates are marked as trusted, but reads only DER and the usual ciphers. OpenSSL
-//! reads the others, such as those of Bouncy Castle, and does not tell.
+//! `p12_keystore` reports which certificates are marked as trusted, but reads only DER and the common ciphers. OpenSSL
+//! reads the other files, such as those from Bouncy Castle, but does not report the trust marks.
 
 use openssl::pkcs12::Pkcs12;
 use openssl::pkey::PKey;
@@ -14,11 +14,11 @@ use super::for_openssl;
 use crate::Secret;
 use crate::trust::has_signed;
 
-/// What a store holds.
+/// The contents of a PKCS12 store.
 pub struct Pkcs12Entries {
-    /// Each in PKCS8, with its certificate and the issuers of that.
+    /// Each key in PKCS8 format, with its certificate chain.
     pub keys: Vec<(Vec<u8>, Vec<CertificateDer<'static>>)>,
-    /// The certificates that are entries of their own.
+    /// The certificates that are standalone entries.
     pub trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -44,12 +44,12 @@ fn of_archive(archive: &Pkcs12Archive) -> OrErrors<Pkcs12Entries> {
         let key = PKey::private_key_from_der(bag.key.as_der())?;
         let fitting =
             || archive.certs.iter().zip(&all).filter(|(_, one)| one.public_key().is_ok_and(|of| of.public_eq(&key)));
-        // A certificate that was replaced may be left as an entry of its own, with the same key.
+        // A replaced certificate may remain as a standalone entry with the same key.
         if let Some((_, own)) = fitting().find(|(bag, _)| bag.local_key_id.is_some()).or_else(|| fitting().next()) {
             keys.push((bag.key.as_der().to_vec(), in_der(chain(own, &all))?));
         }
     }
-    // OpenSSL before 3.2 cannot mark a certificate, and a store without a key has no other purpose.
+    // OpenSSL before 3.2 cannot mark a certificate as trusted, and a store without a key can only be a trust store.
     let marked = archive.certs.iter().zip(&all).filter(|(bag, _)| bag.trusted || archive.keys.is_empty());
     Ok(Pkcs12Entries { keys, trusted: in_der(marked.map(|(_, certificate)| certificate))? })
 }
@@ -61,7 +61,7 @@ fn by_openssl(store: &Pkcs12, password: &str) -> OrErrors<Pkcs12Entries> {
         return Ok(Pkcs12Entries { keys: Vec::new(), trusted: in_der(&others)? });
     };
     let chain: Vec<X509> = chain(&own, &others).into_iter().cloned().collect();
-    // An entry of its own has a name, and is there once more if it is an issuer of the key's certificate, too.
+    // A standalone entry has an alias. It appears a second time if it is also an issuer of the key's certificate.
     for issuer in &chain {
         others.iter().position(|other| other == issuer).map(|at| others.remove(at));
     }
@@ -69,7 +69,7 @@ fn by_openssl(store: &Pkcs12, password: &str) -> OrErrors<Pkcs12Entries> {
     Ok(Pkcs12Entries { keys: vec![(key.private_key_to_pkcs8()?, in_der(&chain)?)], trusted: in_der(&others)? })
 }
 
-/// A certificate and its issuers among `all`, which come in any order.
+/// Builds the chain of a certificate and its issuers from `all`, which may be in any order.
 fn chain<'a>(own: &'a X509, all: &'a [X509]) -> Vec<&'a X509> {
     let mut chain = vec![own];
     while let Some(issuer) = all.iter().find(|one| !chain.contains(one) && has_signed(one, chain[chain.len() - 1])) {

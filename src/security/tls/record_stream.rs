@@ -1,7 +1,7 @@
-//! The stream below TLS. rustls reads 4 KiB at a time; this asks the system for more at once. What rustls writes,
-//! several records, reaches the system together.
+//! The buffered stream underneath TLS. rustls reads 4 KiB at a time, so this reads larger blocks from the socket.
+//! Multiple records that rustls writes reach the socket together.
 //!
-//! Invariants: bytes pass unchanged, and only rustls judges them. An idle connection holds no buffer.
+//! Invariants: bytes pass through unchanged, and only rustls validates them. An idle connection holds no buffer.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};
@@ -14,24 +14,25 @@ use tokio_rustls::{client, server};
 
 use ottla_base::env::Duplex;
 
-/// Type, version and length in front of a record.
+/// The size of a TLS record header: type, version and length.
 const HEADER_BYTES: usize = 5;
-/// Bytes that are read from a socket at once: eight records.
+/// How many bytes are read from a socket at once: eight records.
 const READ_AHEAD_BYTES: usize = 128 * 1024;
 
 thread_local! {
-    /// The buffer of the connection that last had nothing more to read on this thread, for the next one.
+    /// The buffer released by the last connection on this thread that had nothing more to read, kept for the next
+    /// connection.
     static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
 }
 
 pub(super) struct RecordStream {
-    /// What was read and not yet taken.
+    /// Bytes that were read from the socket but not consumed yet.
     ahead: BytesMut,
     record: PartialRecord,
     stream: Box<dyn Duplex>,
 }
 
-/// The record of which rustls has taken a part.
+/// The record that rustls has partially consumed.
 #[derive(Default)]
 struct PartialRecord {
     header: [u8; HEADER_BYTES],
@@ -39,7 +40,7 @@ struct PartialRecord {
 }
 
 impl RecordStream {
-    /// A stream from which `first` has been read already.
+    /// Wraps a stream from which `first` has already been read.
     pub(super) fn new(first: &[u8], stream: Box<dyn Duplex>) -> RecordStream {
         RecordStream { ahead: BytesMut::from(first), record: PartialRecord::default(), stream }
     }
@@ -60,16 +61,16 @@ impl PartialRecord {
         }
     }
 
-    /// With the header, and right once that is whole.
+    /// The record's length including its header. Correct only once the header is complete.
     fn length(&self) -> usize {
         HEADER_BYTES + usize::from(u16::from_be_bytes([self.header[3], self.header[4]]))
     }
 }
 
-/// The stream above TLS, of a server or a client.
+/// The plaintext stream on top of TLS, for a server or a client.
 pub(super) struct Decrypted<S>(pub(super) S);
 
-/// A record is longer than its plaintext, so a mark for so much plaintext is never too high.
+/// A record is longer than its plaintext, so a low-water mark given in plaintext bytes is never too high.
 impl Duplex for Decrypted<server::TlsStream<RecordStream>> {
     fn set_low_water_mark(&self, bytes: usize) -> io::Result<()> {
         self.0.get_ref().0.stream.set_low_water_mark(bytes)

@@ -1,7 +1,7 @@
-//! The signatures of a handshake, by which each side proves that it has the key of its certificate.
+//! The handshake signatures with which each side proves that it has its certificate's private key.
 //!
-//! OpenSSL checks those of the other side, because rustls reads no certificate of version 1 and takes no RSA key below
-//! 2048 bits. It signs only with such a short key.
+//! OpenSSL verifies the peer's signatures, because rustls cannot read version 1 certificates and rejects RSA keys below
+//! 2048 bits. OpenSSL creates signatures only with such short keys.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, ProtocolVersion, Si
 
 use crate::stores::TlsIdentity;
 
-/// A way to sign.
+/// A signature scheme.
 struct Scheme {
     id: SignatureScheme,
     key: Id,
@@ -30,7 +30,7 @@ const fn scheme(id: SignatureScheme, key: Id, digest: fn() -> MessageDigest, is_
     Scheme { id, key, digest: Some(digest), is_pss }
 }
 
-/// The preferred ones first.
+/// The supported schemes, in order of preference.
 const SCHEMES: [Scheme; 14] = [
     scheme(SignatureScheme::ECDSA_NISTP384_SHA384, Id::EC, MessageDigest::sha384, false),
     scheme(SignatureScheme::ECDSA_NISTP256_SHA256, Id::EC, MessageDigest::sha256, false),
@@ -40,7 +40,7 @@ const SCHEMES: [Scheme; 14] = [
     scheme(SignatureScheme::RSA_PSS_SHA256, Id::RSA, MessageDigest::sha256, true),
     scheme(SignatureScheme::RSA_PSS_SHA384, Id::RSA, MessageDigest::sha384, true),
     scheme(SignatureScheme::RSA_PSS_SHA512, Id::RSA, MessageDigest::sha512, true),
-    // rsa_pss_pss_sha256 and its like.
+    // rsa_pss_pss_sha256 and its variants.
     scheme(SignatureScheme::Unknown(0x0809), Id::RSA_PSS, MessageDigest::sha256, true),
     scheme(SignatureScheme::Unknown(0x080a), Id::RSA_PSS, MessageDigest::sha384, true),
     scheme(SignatureScheme::Unknown(0x080b), Id::RSA_PSS, MessageDigest::sha512, true),
@@ -49,7 +49,7 @@ const SCHEMES: [Scheme; 14] = [
     scheme(SignatureScheme::RSA_PKCS1_SHA512, Id::RSA, MessageDigest::sha512, false),
 ];
 
-/// The schemes that the other side may use.
+/// The schemes that the peer may use.
 pub fn schemes() -> Vec<SignatureScheme> {
     SCHEMES.iter().map(|scheme| scheme.id).collect()
 }
@@ -63,7 +63,7 @@ pub fn verify(
 ) -> Result<HandshakeSignatureValid, Error> {
     let holds = || -> Result<bool, ErrorStack> {
         let key = X509::from_der(certificate)?.public_key()?;
-        // TLS 1.3 has RSA with PSS only.
+        // TLS 1.3 allows RSA only with PSS.
         let is_allowed =
             |scheme: &Scheme| version == ProtocolVersion::TLSv1_2 || scheme.key != Id::RSA || scheme.is_pss;
         let scheme =
@@ -85,7 +85,7 @@ pub fn verify(
     }
 }
 
-/// The own key with its certificates. Only whether they belong together is checked: the other side judges the rest.
+/// This side's key with its certificate chain. Only checks that they belong together; the peer validates the rest.
 pub fn certified(identity: &TlsIdentity, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
     let key = PKey::private_key_from_der(identity.key.secret_der()).map_err(|_| "the keystore has a malformed key")?;
     let own = identity.chain.first().and_then(|own| X509::from_der(own).and_then(|own| own.public_key()).ok());
@@ -114,7 +114,7 @@ struct ShortRsaKey(PKey<Private>);
 
 impl SigningKey for ShortRsaKey {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-        // Every client has one of these, and a longer digest may not fit into the key.
+        // Every client supports one of these, and a longer digest may be too large for the key.
         let mut usable = [SignatureScheme::RSA_PSS_SHA256, SignatureScheme::RSA_PKCS1_SHA256].into_iter();
         Some(Box::new(ShortRsaSigner(self.0.clone(), usable.find(|scheme| offered.contains(scheme))?)))
     }

@@ -1,4 +1,4 @@
-//! What rustls asks about the certificate of the other side, answered by [`Trust`].
+//! The rustls verifiers for peer certificates, implemented with [`Trust`].
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -9,29 +9,29 @@ use super::signatures;
 use crate::names::{alternative_names, is_of_host};
 use crate::trust::{OtherSide, Trust};
 
-/// Java takes no message of a handshake above 32 KiB, and TLS no list of names above 64.
+/// Java rejects handshake messages above 32 KiB, and TLS limits the list of issuer names to 64 KiB.
 const ISSUERS_BYTES_MAX: usize = 30_000;
 
-/// Accepts a trusted certificate with the name of the host; or whatever name it has.
+/// Accepts a trusted server certificate. If host name verification is enabled, it must also match the host.
 #[derive(Debug)]
 pub struct ServerVerifier {
     pub trust: Trust,
     pub checks_host_names: bool,
 }
 
-/// Accepts a trusted certificate of a client.
+/// Accepts a trusted client certificate.
 #[derive(Debug)]
 pub struct ClientVerifier {
     trust: Trust,
     is_required: bool,
-    /// Java's clients show only a certificate that one of these has issued.
+    /// The issuer names sent to clients. Java clients only present a certificate from one of these issuers.
     issuers: Vec<DistinguishedName>,
 }
 
 impl ClientVerifier {
     pub fn new(trust: Trust, is_required: bool) -> ClientVerifier {
         let mut subjects: Vec<Vec<u8>> = trust.subjects().collect();
-        // Without names, clients show whichever certificate they have.
+        // With an empty list, clients present whichever certificate they have.
         if subjects.iter().map(|subject| subject.len() + 2).sum::<usize>() > ISSUERS_BYTES_MAX {
             subjects.clear();
         }
@@ -43,7 +43,7 @@ fn millis(now: UnixTime) -> i64 {
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000)
 }
 
-/// The methods that both traits of rustls have.
+/// The methods that both rustls verifier traits share.
 macro_rules! check_signatures {
     () => {
         fn verify_tls12_signature(

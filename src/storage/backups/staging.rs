@@ -1,7 +1,8 @@
-//! The first step of a backup: hard links to the files of one instant, in a folder of each data directory.
+//! The first step of a backup: a point-in-time set of hard links to the files, in a subdirectory of each data
+//! directory.
 //!
 //! This step uses only the broker's own disks. The links keep the files until [`super::transfer`] has copied them, so
-//! the broker goes on deleting and rewriting its own, however slow the destination is.
+//! the broker can continue to delete and rewrite its own files, however slow the destination is.
 
 use std::fs;
 use std::io;
@@ -15,7 +16,7 @@ use crate::dirs::DataDir;
 use crate::engine::link_snapshot;
 use ottla_base::meta_store::MetaStore;
 
-/// The links of one backup. Dropping it does [`StagedBackup::release`].
+/// The hard links of one backup. Dropping it calls [`StagedBackup::release`].
 pub struct StagedBackup {
     pub(super) directories: Vec<Arc<DataDir>>,
     /// The oldest first, because the broker is likely to delete those first.
@@ -33,7 +34,7 @@ pub(super) struct StagedFile {
     pub link: FilePrefix,
     /// Relative to the backup.
     pub name: PathBuf,
-    /// The broker still writes behind its prefix, so the backup must not have a link to it.
+    /// The broker is still appending to the file after this prefix, so the backup must not hard-link it.
     pub is_growing: bool,
     modified_s: i64,
 }
@@ -68,7 +69,8 @@ impl StagedBackup {
         Ok(staged)
     }
 
-    /// A data directory that is running out of space while the links keep batches that it has deleted. Blocking.
+    /// Returns a data directory that is running out of space while the links retain batches that it has deleted.
+    /// Blocking.
     pub fn endangered_directory(&self) -> Option<&Path> {
         let is_endangered = |(directory, dead_bytes): &(&Arc<DataDir>, &u64)| {
             let file_bytes = directory.engine().file_bytes();
@@ -138,7 +140,7 @@ fn check_links(directory: &DataDir, folder: &Path) -> io::Result<()> {
     Err(io::Error::other("this file system has no hard links, and no space for a temporary copy of the data directory"))
 }
 
-/// An estimate, because the files are changing.
+/// The total size of the files under `path`. This is an estimate, because the files are changing.
 fn bytes_below(path: &Path) -> u64 {
     match entries(path) {
         Ok(paths) => paths.iter().map(|path| bytes_below(path)).sum(),

@@ -17,7 +17,7 @@ use ottla_base::env::SupervisedProgress;
 use ottla_base::phrases::byte_size;
 use ottla_base::system;
 
-/// A copy is synced after this many writes, so that its progress is that of the destination.
+/// A copy is synced after this many writes, so that the reported progress reflects what has reached the destination.
 const UNSYNCED_WRITES_MAX: u32 = 8;
 
 /// The work of moving one [`StagedBackup`] to its destination.
@@ -115,7 +115,8 @@ impl BackupTransfer {
         Ok(())
     }
 
-    /// What must stay free at the destination: a little more than the reserve, if a data directory shares its space.
+    /// The space that must stay free at the destination: a little more than the reserve, if a data directory is on the
+    /// same file system.
     fn reserve_bytes(&self) -> io::Result<u64> {
         let device = fs::metadata(&self.destination)?.dev();
         let total_bytes = |path: &Path| system::volume_space(path).map(|space| space.total_bytes);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::reserve::Space;
 use ottla_base::system;
 
-/// Enough to open both RocksDB databases, to begin a value file and to flush.
+/// Enough to open both RocksDB databases, to start a value file and to flush.
 const BALLAST_BYTES: u64 = 12 << 20;
 /// A disk with more free space than this needs no ballast yet.
 const NEEDED_BELOW_BYTES: u64 = 4 << 30;
@@ -19,7 +19,7 @@ fn path_in(directory: &Path) -> PathBuf {
     directory.join("records").join("ballast")
 }
 
-/// Creates the ballast of `directory` if free space is getting low, and still suffices.
+/// Creates the ballast file of `directory` if free space is getting low but is still sufficient.
 pub(super) fn create_if_needed(directory: &Path, space: Space, reserve_bytes: u64) {
     let path = path_in(directory);
     let enough = reserve_bytes.saturating_add(2 * BALLAST_BYTES);

@@ -1,4 +1,5 @@
-//! The upkeep of a data directory as a whole: watching its I/O, scrubbing it, locating damage, and raising its format.
+//! Maintenance of a data directory as a whole: monitoring its I/O, scrubbing it, locating damage, and upgrading its
+//! format.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -30,7 +31,7 @@ impl DirCare<'_> {
         PerIo { writes, reads }
     }
 
-    /// The space at the last check. Unlike [`DataDir::space`], it never waits for the disk.
+    /// The disk space measured at the last check. Unlike [`DataDir::space`], it never waits for the disk.
     pub fn last_space(self) -> Option<Space> {
         self.0.reserve().last_space()
     }
@@ -40,7 +41,8 @@ impl DirCare<'_> {
         *self.0.last_backup_ms.lock()
     }
 
-    /// Records that time. If it cannot be written, as on a full disk, it is known until the next restart. Blocking.
+    /// Records when the last successful backup began. If the time cannot be written, as on a full disk, it is kept in
+    /// memory until the next restart. Blocking.
     pub fn set_last_backup_ms(self, begun_ms: Option<WallMillis>) {
         *self.0.last_backup_ms.lock() = begun_ms;
         if let Err(error) = last_backup::write(&self.0.path, begun_ms) {
@@ -48,7 +50,8 @@ impl DirCare<'_> {
         }
     }
 
-    /// While writes are stalled, appends are rejected once the queue is full. While reads are, they fail at once.
+    /// Marks writes or reads as stalled. While writes are stalled, appends are rejected once the queue is full. While
+    /// reads are stalled, they fail immediately.
     pub fn set_stalled(self, stalled: PerIo<bool>) {
         self.0.engine().set_stalled((stalled.writes, stalled.reads));
     }
@@ -58,7 +61,8 @@ impl DirCare<'_> {
         self.0.engine().has_lost_write()
     }
 
-    /// Call it once the broker has registered, and has recovered what it can from other replicas. Blocking.
+    /// Clears the record of a lost write. Call it once the broker has registered, and has recovered what it can from
+    /// other replicas. Blocking.
     pub fn forget_lost_write(self) {
         self.0.engine().forget_lost_write();
     }
@@ -68,7 +72,7 @@ impl DirCare<'_> {
         matches!(self.0.holder, Holder::Memory(_)) || self.0.engine().can_read()
     }
 
-    /// True if the index serves nothing until it is rebuilt.
+    /// True if the index is unavailable until it is rebuilt.
     pub fn is_index_stopped(self) -> bool {
         self.0.engine().is_index_stopped()
     }
@@ -84,13 +88,14 @@ impl DirCare<'_> {
             Holder::Memory(disk) => !DiskFaults(disk).is_hung(),
         };
         if !is_sound && !engine.is_full() {
-            // A commit tells a failed disk from a full one. A refusal means that the directory has failed already.
+            // A commit distinguishes a failed disk from a full one. If it is rejected, the directory has already
+            // failed.
             let _ = engine.submit(Write::new());
         }
     }
 
-    /// Creates the ballast file when it is needed, and deletes it if a full disk blocks a deletion of records or
-    /// `is_metadata_blocked`. Blocking.
+    /// Creates the ballast file when it is needed. Deletes it if the disk is full and either a deletion of records is
+    /// pending or `is_metadata_blocked` is set. Blocking.
     pub fn tend_ballast(self, is_metadata_blocked: bool) {
         let (Holder::Disk { .. }, Some(space)) = (&self.0.holder, self.0.space()) else { return };
         let engine = self.0.engine();
@@ -107,7 +112,7 @@ impl DirCare<'_> {
         self.0.finalized_level.store(level, Ordering::Relaxed);
     }
 
-    /// Changes to storage format 4 once sealing has a use for it, and the cluster allows it.
+    /// Upgrades to storage format 4 once sealing needs it and the cluster allows it.
     pub(super) fn raise_format(self) -> Result<(), StorageFailure> {
         let directory = self.0;
         let layout = EngineLayout(self.0.engine());

@@ -22,16 +22,17 @@ use ottla_base::env::Env;
 const INDEX: &str = "records/rows";
 const NEW_INDEX: &str = "records/rows.new";
 const OLD_INDEX: &str = "records/rows.old";
-/// An empty folder that marks a rebuild as failed.
+/// An empty directory that marks a rebuild as failed.
 const FAILED: &str = "records/rows.failed";
-/// Holds a numbered folder for each time. A verdict becomes the extension of its name.
+/// Holds one numbered subdirectory for each time that records were set aside. The verdict is added to its name as an
+/// extension.
 const SET_ASIDE: &str = "damaged-records";
 const REPLACED: &str = "replaced";
 
-/// What becomes of records that were set aside.
+/// The decision about records that were set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetAsideVerdict {
-    /// Every replica that had a log there is fetched from another broker, or deleted.
+    /// Every replica that had a log there has been fetched from another broker, or deleted.
     Replaced,
     /// They may be the only copy. Only an operator deletes them.
     Kept,
@@ -69,7 +70,8 @@ pub fn open_repaired(env: &Env, locked: &LockedDir, options: &DirOptions, has_pe
     }
 }
 
-/// True if tables of the index have wrong bytes. A missing file may come back, and the value log is not in the index.
+/// True if the error reports corrupt index tables. A missing file does not qualify because it may reappear, and the
+/// value log is not part of the index.
 fn is_salvageable(why: &str) -> bool {
     why.contains("Corruption:") && !["No such file", "value log"].iter().any(|sign| why.contains(sign))
 }
@@ -97,14 +99,14 @@ fn read_state(engine: &Engine) -> Result<(), StorageFailure> {
     ranges.into_iter().try_for_each(|range| engine.check_rows(Family::State, range))
 }
 
-/// Puts a new index in the place of the damaged one. Returns what it lacks; `None` if no rebuild is pending.
+/// Replaces the damaged index with the new one. Returns what the new index lacks; `None` if no rebuild is pending.
 fn install_index(path: &Path) -> io::Result<Option<IndexLoss>> {
     let Some(mut loss) = IndexLoss::read(path)? else { return remove(&path.join(NEW_INDEX)).map(|()| None) };
     let Some(replaced) = loss.replaces.take() else { return Ok(Some(loss)) };
     if path.join(NEW_INDEX).exists() {
         if path.join(INDEX).exists() {
             if replaced != generation(path) {
-                // An older version has used the damaged index since.
+                // An older version of Ottla has used the damaged index since the new one was prepared.
                 IndexLoss::remove(path)?;
                 return remove(&path.join(NEW_INDEX)).map(|()| None);
             }
@@ -119,7 +121,7 @@ fn install_index(path: &Path) -> io::Result<Option<IndexLoss>> {
     Ok(Some(loss))
 }
 
-/// A text that changes whenever the index is opened for writing.
+/// A string that changes whenever the index is opened for writing.
 fn generation(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path.join(INDEX).join("CURRENT")).unwrap_or_default()).into_owned()
 }
@@ -136,7 +138,7 @@ fn reconcile(directory: &DataDir, loss: &IndexLoss) -> Result<(), StorageFailure
     Ok(())
 }
 
-/// Prepares a new index for a directory that does not open. Fails if state rows are lost.
+/// Prepares a new index for a directory that cannot be opened. Fails if state rows are lost.
 fn salvage_stored(path: &Path) -> Result<(), String> {
     let copy = |to: &Path| Engine::salvage_stored_rows(&path.join("records"), to);
     prepare_index(path, None, copy)
@@ -164,7 +166,7 @@ fn prepare_index(
     prepare().inspect_err(|_| drop(remove(&path.join(NEW_INDEX))))
 }
 
-/// Moves the folder `records` away, and returns its new path.
+/// Moves the `records` directory aside, and returns its new path.
 fn set_aside(path: &Path) -> io::Result<String> {
     create_durably(&path.join(SET_ASIDE))?;
     let number = |folder: &PathBuf| folder.file_stem()?.to_str()?.parse::<u32>().ok();
@@ -206,12 +208,12 @@ impl DirCare<'_> {
         rebuilt.inspect_err(|_| drop(create_durably(&path.join(FAILED))))
     }
 
-    /// True if the last rebuild has failed. Forgets that. Blocking.
+    /// True if the last rebuild failed. Clears the failure marker. Blocking.
     pub fn take_failed_rebuild(self) -> bool {
         matches!(self.0.holder, Holder::Disk { .. }) && fs::remove_dir(self.0.path.join(FAILED)).is_ok()
     }
 
-    /// True if the disk has room for a second copy of the index. Blocking.
+    /// True if the disk has enough free space for a second copy of the index. Blocking.
     pub fn has_room_for_rebuild(self) -> bool {
         let files = fs::read_dir(self.0.path.join(INDEX)).into_iter().flatten().flatten();
         let bytes: u64 = files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
@@ -223,12 +225,13 @@ impl DirCare<'_> {
         matches!(self.0.holder, Holder::Disk { .. }) && self.0.path.join(SET_ASIDE).exists()
     }
 
-    /// True if some of them have no verdict: a replica without a log may have had one. Blocking.
+    /// True if some set-aside records have no verdict yet, so a replica without a log may have had one among them.
+    /// Blocking.
     pub fn awaits_verdict(self) -> bool {
         self.has_set_aside() && set_aside_folders(&self.0.path).iter().any(|folder| folder.extension().is_none())
     }
 
-    /// Records the verdict on the records that have none. Blocking.
+    /// Records the verdict for all set-aside records that do not have one yet. Blocking.
     pub fn judge_set_aside(self, verdict: SetAsideVerdict) -> io::Result<()> {
         for folder in set_aside_folders(&self.0.path).into_iter().filter(|folder| folder.extension().is_none()) {
             let to = folder.with_extension(if verdict == SetAsideVerdict::Replaced { REPLACED } else { "kept" });
@@ -245,7 +248,7 @@ impl DirCare<'_> {
         Ok(())
     }
 
-    /// Deletes the records that were set aside and are replaced. Blocking.
+    /// Deletes the set-aside records that have been replaced. Blocking.
     pub fn delete_replaced(self) -> io::Result<()> {
         let folders = set_aside_folders(&self.0.path);
         let (replaced, left): (Vec<_>, Vec<_>) =

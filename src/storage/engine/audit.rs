@@ -1,4 +1,4 @@
-//! Compares every count of the engine with a full pass over its rows.
+//! A consistency check that compares the engine's stored counters with a full scan of its rows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use super::rows::RowView;
 use super::value_format::{FileNumber, SEALED};
 use super::write::StorageFailure;
 
-/// Everything that is wrong, each with the file that it concerns. `length_of` gives the size of a file that exists.
+/// Returns every inconsistency, each with the affected file. `length_of` returns the size of a file if it exists.
 pub(super) fn audit(
     view: &dyn RowView,
     length_of: &dyn Fn(FileNumber) -> Option<u64>,
@@ -73,7 +73,7 @@ pub(super) fn audit(
     Ok(wrong)
 }
 
-/// Finds the rows of batches that lie inside a block.
+/// Reports unsealed batches whose rows lie inside the range of a block.
 fn audit_unsealed(view: &dyn RowView, wrong: &mut Vec<(FileNumber, String)>) -> Result<(), StorageFailure> {
     let limits = PlanLimits { block_bytes: u64::MAX, ..PlanLimits::of(4 << 20) };
     let mut from = 0;

@@ -1,7 +1,9 @@
-//! Reading the batches of a range: their rows are looked up first, so that neighbours on the disk are read together.
+//! Reads a range of batches. Their rows are looked up first, so that batches that are adjacent on disk are read
+//! together.
 //!
-//! Invariants: batches come in order, and none that was there all the time is left out. A block whose batches'
-//! first bytes are damaged comes as one empty value, which no caller takes for a batch.
+//! Invariants: batches are visited in order, and a batch that exists for the whole duration of the read is never
+//! skipped. A block with a damaged batch header is returned as a single empty value, which no caller can mistake for a
+//! batch.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,21 +19,22 @@ use super::value_format::{SEALED, ValuePlace};
 use super::write::{StorageFailure, io_failed};
 use ottla_base::ids::WallMillis;
 
-/// Bytes of batches that a scan reads in its first step, and that any read does in one step.
+/// The bytes of batches that a scan reads in its first step, and the maximum that any read takes in one step.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 const STEP_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of blocks behind a fetch that are looked up for reading ahead.
+/// The bytes of blocks past the end of a fetch that are looked up for read-ahead.
 pub(super) const AHEAD_BYTES: u64 = 2 << 20;
-/// One step makes at most so many separate reads. A fetch ends after one that did, or after this time.
+/// The maximum number of separate reads in one step. A fetch ends after a step that reaches this limit, or after
+/// `FETCH_TIME_MAX`.
 const STEP_READS_MAX: usize = 128;
 const FETCH_TIME_MAX: Duration = Duration::from_millis(100);
-/// In a value file, a smaller block is read like an unsealed batch.
+/// In a value file, a block smaller than this is read like an unsealed batch.
 const SORTED_BYTES_MIN: u32 = 64 << 10;
 
-/// A visitor that gets a batch's key and bytes, and returns whether to go on.
+/// A visitor that receives a batch's key and bytes, and returns whether to continue.
 pub(super) type BatchVisitor<'a> = dyn FnMut(&[u8], Bytes) -> bool + 'a;
 
-/// Visits the batches in `ids`, except some whose timestamps are all below `since`.
+/// Visits the batches in `ids`. Batches whose timestamps are all below `since` may be skipped.
 pub(super) fn scan(
     store: &Store,
     ids: Range<BatchId>,
@@ -63,20 +66,20 @@ struct FetchLimits {
 
 struct BatchRead<'a, 'b> {
     store: &'a Store,
-    /// What is left to read.
+    /// The range that remains to be read.
     ids: Range<BatchId>,
     since: WallMillis,
     fetch: Option<FetchLimits>,
     visit: &'a mut BatchVisitor<'b>,
-    /// The last batch so far before the fetch's offset.
+    /// The last batch seen so far that starts before the fetch offset.
     held: Option<(BatchId, Bytes)>,
-    /// The bytes that were visited, and the place of the first.
+    /// The number of bytes visited, and the location of the first batch.
     bytes: u64,
     begin: Option<ValuePlace>,
 }
 
 impl BatchRead<'_, '_> {
-    /// Returns the place of the first batch.
+    /// Performs the read and returns the location of the first batch.
     fn run(mut self) -> Result<Option<ValuePlace>, StorageFailure> {
         let mut is_first = true;
         let mut missing = None;
@@ -100,7 +103,8 @@ impl BatchRead<'_, '_> {
                     _ => read.next().flatten(),
                 };
                 let Some(bytes) = bytes else {
-                    // The file was deleted after the row was read, so the row has changed. If not, the file is lost.
+                    // The file was deleted after the row was read, so the row must have changed. If it has not, the
+                    // file is lost.
                     if let Some(place) =
                         std::mem::replace(&mut missing, located.place()).filter(|p| missing == Some(*p))
                     {
@@ -131,7 +135,7 @@ impl BatchRead<'_, '_> {
     fn plan(&mut self, step: u64, is_first: bool) -> Result<ReadPlan, StorageFailure> {
         let _pending = self.store.files.reading().begin();
         let view = self.store.view_for_readers()?;
-        // A lookup of one batch is no consumer that goes on.
+        // A lookup of a single batch is not a sequential consumer, so it needs no read-ahead.
         let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { AHEAD_BYTES } else { 0 };
         let limits = PlanLimits { ahead_bytes: ahead, since: self.since, ..PlanLimits::of(step) };
         match self.fetch.filter(|_| is_first) {
@@ -140,7 +144,8 @@ impl BatchRead<'_, '_> {
         }
     }
 
-    /// How many of `located` are read in a step of about `step` bytes, and in how many separate reads.
+    /// Returns how many entries of `located` are read in a step of about `step` bytes, and how many separate reads that
+    /// takes.
     fn count_to_read(&self, located: &[BatchSource], step: u64) -> (usize, usize) {
         let mut bytes = 0;
         let mut reads = 0;
@@ -159,8 +164,8 @@ impl BatchRead<'_, '_> {
         (located.len(), reads)
     }
 
-    /// True if a fetch that has `bytes` bytes had better end before `next`, which the next fetch would read again. A
-    /// short response pays off if that fetch holds the block.
+    /// True if a fetch that already has `bytes` bytes should end before `next`, which the next fetch would otherwise
+    /// read again. A short response pays off if the block fits into that next fetch.
     fn may_end(&self, bytes: u64, next: &BatchSource) -> bool {
         self.fetch.filter(|_| is_sorted(next)).is_some_and(|fetch| {
             bytes + next.bytes() > fetch.bytes && (2 * bytes >= fetch.bytes || next.bytes() <= fetch.bytes)
@@ -176,7 +181,7 @@ impl BatchRead<'_, '_> {
         read.map_err(io_failed("read a batch"))
     }
 
-    /// Visits the batches of what was read. Returns whether to go on.
+    /// Visits the batches in the `bytes` that were read. Returns whether to continue.
     fn show(&mut self, located: &BatchSource, bytes: Bytes) -> bool {
         self.begin = self.begin.or(located.place());
         match located {
@@ -216,7 +221,7 @@ impl BatchRead<'_, '_> {
     }
 }
 
-/// True for a block that more of its log is likely to follow.
+/// True for a block that is likely to be followed on disk by more data of the same log.
 fn is_sorted(located: &BatchSource) -> bool {
     matches!(located, BatchSource::Block(it) if it.place.file & SEALED != 0 || it.place.length >= SORTED_BYTES_MIN)
 }

@@ -1,4 +1,4 @@
-//! The rows of batches that are not sealed yet, and the number by which the engine orders batches. Pure.
+//! The index rows of unsealed batches, and the numeric ID by which the engine orders batches. Pure.
 
 use std::ops::Range;
 
@@ -9,17 +9,17 @@ use crate::keys::{Key, LogNumber};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::BatchHeader;
 
-/// The key of a batch as a number: its log, then 64 bits of its base offset.
+/// The key of a batch as a number: its log number, followed by the 64 bits of its base offset.
 pub(super) type BatchId = u128;
 
-/// The end of the range of all batches.
+/// The exclusive upper bound of all batch IDs.
 pub(super) const ID_END: BatchId = (1 << 96) - 1;
 
-/// Tag of a row of storage format 1 that holds its batch.
+/// Tag of a row of storage format 1 that stores its batch inline.
 const INLINE: u8 = 0;
-/// Tag of a row with the place of its batch.
+/// Tag of a row that stores the location of its batch.
 const PLACED: u8 = 1;
-/// Tag of a row with the place and the [`BatchFrame`] of its batch.
+/// Tag of a row that stores the location and the [`BatchFrame`] of its batch.
 const FRAMED: u8 = 2;
 
 pub(super) fn id_in(log: LogNumber, offset: u64) -> BatchId {
@@ -30,7 +30,7 @@ pub(super) fn log_of_id(id: BatchId) -> LogNumber {
     (id >> 64) as LogNumber
 }
 
-/// The first id after those of the log of `id`.
+/// The first ID past the end of the log that `id` belongs to.
 pub(super) fn end_of_log(id: BatchId) -> BatchId {
     ((id | BatchId::from(u64::MAX)) + 1).min(ID_END)
 }
@@ -47,27 +47,27 @@ pub(super) fn key_of(id: BatchId) -> Key {
     Key::of(&[&id.to_be_bytes()[4..]])
 }
 
-/// The key of a row of the `Blocks` family that is ordered as batches are.
+/// Builds a key of the `Blocks` family that sorts in batch order.
 pub(super) fn tagged_key(tag: u8, id: BatchId) -> Key {
     Key::of(&[&[tag], &id.to_be_bytes()[4..]])
 }
 
-/// The range of the keys with `tag` whose ids are after `ids.start` and not after `ids.end`.
+/// The range of keys with `tag` whose IDs satisfy `ids.start < id ≤ ids.end`.
 pub(super) fn keys_after(tag: u8, ids: &Range<BatchId>) -> (Key, Key) {
     let after = |id: BatchId| Key::of(&[tagged_key(tag, id).as_slice(), &[0]]);
     (after(ids.start), after(ids.end))
 }
 
-/// What the engine keeps of a batch whose header names its own offset and length.
+/// The header fields that the engine keeps for a batch whose header matches its own offset and length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct BatchFrame {
     pub max_timestamp: WallMillis,
-    /// The batch's CRC does not cover it.
+    /// This field is not covered by the batch's CRC.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl BatchFrame {
-    /// Stands in for a value that is not known to be a batch.
+    /// A placeholder for a value that is not known to be a batch.
     pub(super) const UNKNOWN: BatchFrame = BatchFrame { max_timestamp: WallMillis::MAX, leader_epoch: -1 };
 
     pub(super) fn of(id: BatchId, batch: &[u8]) -> Option<BatchFrame> {
@@ -77,16 +77,16 @@ impl BatchFrame {
     }
 }
 
-/// What the row of a batch holds.
+/// The contents of a batch's index row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum BatchRow {
     Inline(Bytes),
-    /// The place in the value log.
+    /// The batch's location in the value log.
     At(ValuePlace, Option<BatchFrame>),
 }
 
 impl BatchRow {
-    /// Reads a row with its key; `None` if either is malformed.
+    /// Decodes a row and its key; `None` if either is malformed.
     pub(super) fn decode(key: &[u8], row: &[u8]) -> Option<(BatchId, BatchRow)> {
         (key.len() == 12).then_some((id_of(key), BatchRow::of(row)?))
     }
@@ -104,7 +104,7 @@ impl BatchRow {
         }
     }
 
-    /// Replaces the contents of `out` by the row.
+    /// Replaces the contents of `out` with the encoded row.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
         match self {

@@ -1,8 +1,9 @@
-//! The rows of blocks. A plain row has one block. A *packed* row lists consecutive blocks of one log in one value
-//! file, in about 13 bytes each, so that batches can stay where they were written (`docs/internals/formats.md`).
+//! The index rows of blocks. A plain row describes one block. A *packed* row lists consecutive blocks of one log in one
+//! value file, using about 13 bytes per block, so that batches can stay where they were written
+//! (`docs/internals/formats.md`).
 //!
-//! Invariant: a row's range reaches from its first block to its last, and overlaps that of no other row. A cut between
-//! two blocks therefore splits a packed row, as a cut inside a block does.
+//! Invariant: a row's range extends from its first block to its last, and does not overlap the range of any other row.
+//! A range tombstone between two blocks therefore splits a packed row, just as one inside a block does.
 
 use std::ops::Range;
 
@@ -18,7 +19,8 @@ use crate::keys::{Family, Key};
 use ottla_base::varint::{put_varint, take_varint};
 
 const PACKED: u8 = 2;
-/// A row is decoded whole for any of its blocks, and its blocks are read together when they are copied.
+/// Limits the size of a packed row: the whole row is decoded to access any of its blocks, and its blocks are read
+/// together when they are copied.
 const PACKED_BLOCKS_MAX: usize = 128;
 const PACKED_BYTES_MAX: u64 = 4 << 20;
 
@@ -26,7 +28,7 @@ const PACKED_BYTES_MAX: u64 = 4 << 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct BlockRow(Vec<SealedBlock>);
 
-/// What the next block of a packed row is encoded relative to.
+/// The previous block's values, relative to which the next block of a packed row is delta-encoded.
 #[derive(Default)]
 struct Previous {
     end: u64,
@@ -35,7 +37,7 @@ struct Previous {
 }
 
 impl BlockRow {
-    /// The rows of consecutive `blocks` of one file, between which no other block or batch lies.
+    /// Builds the rows for consecutive `blocks` of one file that have no other block or batch between them.
     pub(super) fn of_run(blocks: &[SealedBlock], may_pack: bool) -> impl Iterator<Item = BlockRow> {
         let mut count = 0;
         let mut bytes = 0;
@@ -69,7 +71,7 @@ impl BlockRow {
         tagged_key(BLOCK_ROW, self.ids().end)
     }
 
-    /// What is left before a cut, and after it.
+    /// The parts of the row that remain before and after a range tombstone.
     pub(super) fn around(&self, tombstone: &Range<BatchId>) -> [Option<BlockRow>; 2] {
         let mut sides = [Vec::new(), Vec::new()];
         for block in &self.0 {
@@ -143,7 +145,7 @@ impl Previous {
     }
 }
 
-/// The keys of the rows that end after `ids.start` and not after `ids.end`.
+/// The key range of the rows whose end satisfies `ids.start < end ≤ ids.end`.
 pub(super) fn keys_ending_in(ids: &Range<BatchId>) -> (Key, Key) {
     keys_after(BLOCK_ROW, ids)
 }

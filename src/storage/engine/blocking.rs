@@ -1,4 +1,4 @@
-//! Runs the upkeep, which is written as a future for the sake of the simulation, on a thread of its own.
+//! Runs storage maintenance on a dedicated thread. It is written as a future so that the simulation can run it too.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};

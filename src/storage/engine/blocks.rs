@@ -1,11 +1,12 @@
-//! Blocks: consecutive batches of one log that lie side by side in a file, verbatim, and have one row together.
+//! Blocks: consecutive batches of one log that are stored contiguously and unmodified in a file, and share one index
+//! row.
 //!
-//! A block's row has the key 1, log u32, end offset i64. It names the base offsets of the block that still count, so a
-//! deletion inside a block changes only its row. Several blocks may share a row ([`super::block_rows`]).
+//! The key of a block's row is: 1, log u32, end offset i64. The row records which base offsets of the block are still
+//! live, so a deletion inside a block changes only its row. Several blocks may share a row ([`super::block_rows`]).
 //!
-//! Invariants: the ranges of two rows never overlap. A block of several batches is split by their own headers, whose
-//! offsets, lengths and leader epochs the row has a checksum of; the batches' CRCs cover the rest. A block of one batch
-//! may hold any bytes.
+//! Invariants: the ranges of two rows never overlap. A block of several batches is split using the batches' own
+//! headers. The row holds a checksum of the offsets, lengths and leader epochs in those headers, and the batches' CRCs
+//! cover the rest. A block of one batch may hold arbitrary bytes.
 
 use std::ops::Range;
 
@@ -20,20 +21,20 @@ use ottla_base::ids::WallMillis;
 pub(super) const BLOCK_ROW: u8 = 1;
 const VERSION: u8 = 1;
 const ROW_BYTES: usize = 1 + 3 * 8 + ValuePlace::BYTES + 4 + 8;
-/// A batch begins with its base offset, the length of what follows that length, and its leader epoch.
+/// A batch begins with its base offset, its length (counted from the end of the length field), and its leader epoch.
 const FRAME_BYTES: usize = 16;
 const LENGTH_END: usize = 12;
 
-/// The size that a block of several batches does not exceed. Four of them fit into the 1 MiB that consumers ask of a
-/// partition, and a fetch that ends in the middle of one reads little in vain.
+/// The maximum size of a block of several batches. Four such blocks fit into the 1 MiB that consumers request per
+/// partition, and a fetch that ends in the middle of one wastes little I/O.
 pub(super) const BLOCK_BYTES_MAX: u64 = 255 << 10;
 
 /// A block, as its row describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SealedBlock {
-    /// The batches that count.
+    /// The range of live batches.
     pub ids: Range<BatchId>,
-    /// The first and the last batch that the bytes hold.
+    /// The first and the last batch that are physically stored in the block.
     pub first: BatchId,
     pub last: BatchId,
     pub place: ValuePlace,
@@ -51,7 +52,7 @@ impl SealedBlock {
         block
     }
 
-    /// Adds the batch of `length` bytes that follows in the file.
+    /// Appends the batch of `length` bytes that directly follows the block in the file.
     pub(super) fn push(&mut self, id: BatchId, length: u32, known_frame: BatchFrame) {
         let mut frame = [0; FRAME_BYTES];
         frame[..8].copy_from_slice(&(id as u64).to_be_bytes());
@@ -68,18 +69,18 @@ impl SealedBlock {
         tagged_key(BLOCK_ROW, self.ids.end)
     }
 
-    /// True if all of its batches count.
+    /// True if all of the block's batches are live.
     pub(super) fn is_whole(&self) -> bool {
         self.ids == (self.first..self.last + 1)
     }
 
-    /// The bytes that count. For a part of a block they are estimated by its share of the offsets.
+    /// The number of live bytes. For a partly deleted block, it is estimated from the live share of the offsets.
     pub(super) fn live_bytes(&self) -> u64 {
         let share = u128::from(self.place.length) * (self.ids.end - self.ids.start) / (self.last + 1 - self.first);
         (share as u64).max(1)
     }
 
-    /// The id and the bytes of each batch in the block's `bytes`; `None` if their first bytes are damaged.
+    /// The ID and byte range of each batch in the block's `bytes`; `None` if a batch header is damaged.
     pub(super) fn batches(&self, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
         if self.first == self.last {
             return Some(vec![(self.first, 0..bytes.len())]);
@@ -87,7 +88,7 @@ impl SealedBlock {
         self.framed_batches(bytes)
     }
 
-    /// As [`SealedBlock::batches`], without the exception for a block of one batch.
+    /// Like [`SealedBlock::batches`], but without the special case for a block of one batch.
     pub(super) fn framed_batches(&self, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
         let mut batches = Vec::new();
         let mut at = 0;

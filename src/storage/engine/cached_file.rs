@@ -1,8 +1,9 @@
-//! A data file that readers share, and read through the page cache.
+//! A data file that is shared by readers and read through the page cache.
 //!
-//! Invariant: when a reader finds a page missing, the verifications of the range that it looked up are forgotten. If
-//! it leaves the loading to the kernel's read-ahead, so are all up to the end of the file. Pages that are reloaded
-//! without such a lookup, by sealing or by read-ahead from a cached page, pass for verified until that expires.
+//! Invariant: when a reader finds that a page is not cached, the recorded verifications for the range that it looked up
+//! are invalidated. If the reader leaves the loading to the kernel's read-ahead, all verifications up to the end of the
+//! file are invalidated. Pages that are reloaded without such a lookup, by sealing or by read-ahead from a cached page,
+//! are treated as verified until the verification expires.
 
 use std::io;
 use std::ops::Range;
@@ -17,16 +18,16 @@ use super::watched_file::WatchedFile;
 use ottla_base::deferred_records::FileTransfer;
 use ottla_base::system::{self, CachedPages};
 
-/// The bytes of one request to the device. The kernel may ignore the rest of a larger one.
+/// The size of one prefetch request to the device. The kernel may ignore the remainder of a larger request.
 const PREFETCH_BYTES: usize = 256 << 10;
 
 pub(super) struct CachedFile {
     watched: WatchedFile,
-    /// `None` if it is not known what is cached.
+    /// `None` if page cache residency cannot be determined.
     pages: Option<CachedPages>,
-    /// How often verifications may have been forgotten.
+    /// The number of times that verifications may have been invalidated.
     pub misses: AtomicU64,
-    /// It was deleted, and no response may keep its bytes.
+    /// Set if the file was deleted and no response may keep its bytes any longer.
     pub is_revoked: Arc<AtomicBool>,
 }
 
@@ -39,7 +40,7 @@ impl CachedFile {
         Ok(CachedFile { watched, pages, misses: AtomicU64::new(0), is_revoked: Arc::default() })
     }
 
-    /// True if ranges of it can be sent without reading them again.
+    /// True if ranges of the file can be sent without reading them again.
     pub(super) fn can_send(&self) -> bool {
         self.pages.is_some()
     }
@@ -54,20 +55,21 @@ impl CachedFile {
         is_cached
     }
 
-    /// One page shows whether a block was evicted. Its first and last page may belong to its neighbours too.
+    /// Checks the middle page of a block to detect whether it was evicted. Its first and last page may be shared with
+    /// neighbouring blocks.
     pub(super) fn has_middle_of(&self, place: ValuePlace) -> bool {
         let middle = place.at.midpoint(place.end());
         self.is_cached(middle..middle + 1)
     }
 
-    /// Has the blocks in `range` verified again before they are sent.
+    /// Forces the blocks in `range` to be verified again before they are sent.
     pub(super) fn distrust(&self, range: Range<u64>) {
         self.misses.fetch_add(1, Ordering::Relaxed);
         self.watched.watch.verifications.lock().forget(self.watched.number, range);
     }
 
-    /// Prepares the read of `range`, and waits for the I/O scheduler unless it is cached. If it `is_sequential`, the
-    /// loading is left to the kernel's read-ahead, whose large folios take a third of the CPU time.
+    /// Prefetches `range`, waiting for the I/O scheduler unless it is cached. If `is_sequential` is set, the loading is
+    /// left to the kernel's read-ahead, whose large folios take a third of the CPU time.
     pub(super) fn prefetch(&self, range: Range<u64>, is_sequential: bool) {
         let Some(file) = self.watched.file.kernel_file().filter(|_| self.can_send()) else { return };
         let watch = &self.watched.watch;
@@ -91,7 +93,7 @@ impl CachedFile {
         class.run(|| self.watched.read_exact(buffer, at))
     }
 
-    /// Runs `transfer` under the watchdog, if `range` is cached. Its errors may be those of a socket.
+    /// Runs `transfer` under the I/O watchdog if `range` is cached. The errors that it returns may be socket errors.
     pub(super) fn transfer(&self, range: Range<u64>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
         let file = self.watched.file.kernel_file().filter(|_| self.is_cached(range.clone()))?;
         let _pending = self.watched.watch.pending.begin();

@@ -1,7 +1,8 @@
-//! Whether a disk has the capacity to sort what its producers write, and how much is held in memory for that. Pure.
+//! Estimates whether a disk has the capacity to sort what producers write to it, and how much data to hold in memory
+//! for sorting. Pure.
 //!
-//! The capacity is found by trying: a copy that falls behind the producers is abandoned, and the disk then counts as
-//! saturated for a time that doubles with each failure, or until the load has halved.
+//! The capacity is determined empirically: a copy that falls behind the producers is abandoned, and the disk is then
+//! considered saturated for a period that doubles with each failure, or until the load has halved.
 
 use std::time::Duration;
 
@@ -12,32 +13,32 @@ use super::io_budget::DiskLoad;
 
 const SATURATED_MIN: Duration = Duration::from_secs(10);
 const DOUBLINGS_MAX: u32 = 5;
-/// The run of one log that a window should give, and the shortest for which sorting from memory is chosen. Both are
-/// parts of a file: 256 and 224 KiB by default.
+/// The target length of one log's run in a sorting window, and the minimum length for which sorting from memory is
+/// chosen. Both are divisors of the file size, giving 256 and 224 KiB by default.
 const WANTED_RUN_SHARE: u64 = 512;
 const SHORTEST_RUN_SHARE: u64 = 585;
 
-/// What is known about the capacity of one disk.
+/// The capacity estimate for one disk.
 pub(super) struct SortCapacity {
     file_bytes: u64,
     memory_bytes: u64,
     /// Bytes per second of the last copy that completed.
     speed: Option<f64>,
-    /// The number of logs that most bytes go to.
+    /// The number of logs that receive most of the written bytes.
     pub busy_logs: u64,
-    /// Until when the disk counts as saturated, and the write rate at which it was.
+    /// The time until which the disk is considered saturated, and the write rate at which it became saturated.
     saturated: Option<(Instant, f64)>,
     failures: u32,
 }
 
 impl SortCapacity {
-    /// At most `memory_bytes` are held.
+    /// Creates an estimate that allows at most `memory_bytes` to be held in memory.
     pub(super) fn new(file_bytes: u64, memory_bytes: u64) -> SortCapacity {
         let memory_bytes = memory_bytes.min(file_bytes / 2 * 3);
         SortCapacity { file_bytes, memory_bytes, speed: None, busy_logs: 0, saturated: None, failures: 0 }
     }
 
-    /// True if copying for the sake of readers would take bandwidth from producers.
+    /// True if copying data to speed up reads would take bandwidth away from producers.
     pub(super) fn is_saturated(&self, now: Instant, load: DiskLoad) -> bool {
         let has_failed = self.saturated.is_some_and(|(until, rate)| now < until && load.write_rate >= rate / 2.0);
         has_failed || load.backlog_share > 0.5
@@ -56,12 +57,14 @@ impl SortCapacity {
         self.failures = DOUBLINGS_MAX.min(self.failures + 1);
     }
 
-    /// False if the memory is too small for so many logs. Their batches are then read back, in larger windows.
+    /// False if there is too little memory for the number of busy logs. Their batches are then read back from disk, in
+    /// larger windows.
     pub(super) fn sorts_from_memory(&self) -> bool {
         self.window_max() >= (self.busy_logs * self.file_bytes / SHORTEST_RUN_SHARE).max(self.file_bytes / 8)
     }
 
-    /// The window is small until the disk has shown that what arrives while one is sorted fits beside it.
+    /// The window stays small until the measured disk speed shows that the data that arrives while a window is being
+    /// sorted also fits in memory.
     pub(super) fn hold_limits(&self, write_rate: f64) -> HoldLimits {
         let spare_bytes = self.memory_bytes - self.window_max();
         let wanted = (self.busy_logs * self.file_bytes / WANTED_RUN_SHARE).max(self.file_bytes / 2);
@@ -70,7 +73,8 @@ impl SortCapacity {
         HoldLimits { window_bytes, bytes_max: window_bytes + spare_bytes }
     }
 
-    /// The bytes that can be read and written again before the batches that arrive meanwhile exceed the memory.
+    /// The number of bytes that can be read and rewritten before the batches that arrive in the meantime exceed the
+    /// memory limit.
     pub(super) fn job_bytes_max(&self, write_rate: f64) -> u64 {
         let speed = self.speed.unwrap_or(self.file_bytes as f64 / 2.0);
         (self.hold_limits(write_rate).bytes_max as f64 / 4.0 * speed / write_rate.max(1.0)) as u64

@@ -1,4 +1,4 @@
-//! The engine's operations for the health of its directory: stalls, damage, scrubbing and the salvage of its index.
+//! Engine operations for the health of a data directory: stall detection, damage tracking, scrubbing and index salvage.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -24,24 +24,26 @@ use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::Offset;
 
 impl Engine {
-    /// The age of the oldest unfinished write, and that of the oldest read. A write that waits for free space has none.
+    /// The ages of the oldest pending write and the oldest pending read. The write age is zero while writes wait for
+    /// free space.
     pub(crate) fn io_ages(&self) -> (Duration, Duration) {
         let store = &self.0.store;
         (if self.is_full() { Duration::ZERO } else { store.writing.oldest() }, store.files.reading().oldest())
     }
 
-    /// While writes are stalled, nobody waits for the queue. While reads are, no further one begins.
+    /// Records whether writes and reads are stalled. While writes are stalled, producers do not wait for the write
+    /// queue. While reads are stalled, no new read starts.
     pub(crate) fn set_stalled(&self, (writes, reads): (bool, bool)) {
         self.0.write_queue.set_stalled(writes);
         self.0.store.files.reading().set_stalled(reads);
     }
 
-    /// True if writes are stalled and the queue is beyond its bound.
+    /// True if writes are stalled and the write queue exceeds its limit.
     pub(crate) fn is_overloaded(&self) -> bool {
         self.0.write_queue.is_overloaded()
     }
 
-    /// Runs a write that bypasses the lane under the watchdog.
+    /// Runs a write that bypasses the write queue, monitored by the I/O watchdog.
     pub(crate) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
         let _pending = self.0.store.writing.begin();
         write()
@@ -52,7 +54,7 @@ impl Engine {
         self.0.store.values.has_lost_write().unwrap_or(true)
     }
 
-    /// After a failure, the next startup reports the loss again.
+    /// Clears the record of a lost write. If that fails, the next startup reports the loss again.
     pub(crate) fn forget_lost_write(&self) {
         let _ = self.0.store.values.forget_lost_write();
     }
@@ -74,7 +76,8 @@ impl Engine {
         self.0.store.view()?.visit(family, range, &mut |_, _| true)
     }
 
-    /// True if a write that deletes batches has not completed, or their files wait for another write or a flush.
+    /// True if a write that deletes batches has not completed, or if deleting their files is waiting for another write
+    /// or a flush.
     pub(crate) fn has_pending_deletion(&self) -> bool {
         let store = &self.0.store;
         self.0.write_queue.has_queued_deletion()
@@ -83,7 +86,8 @@ impl Engine {
             || store.is_flush_blocked.load(Ordering::Relaxed)
     }
 
-    /// While this is set, the upkeep reclaims every dead byte, because a writer waits for space.
+    /// While this flag is set, storage maintenance reclaims every dead byte, because a writer is waiting for free
+    /// space.
     pub(crate) fn set_space_wanted(&self, is_wanted: bool) {
         self.0.store.is_space_wanted.store(is_wanted, Ordering::Relaxed);
     }
@@ -99,7 +103,7 @@ impl Engine {
         taken.map(|ids| (log_of_id(ids.start), ids.start as Offset..ids.end as Offset)).collect()
     }
 
-    /// True if the index serves nothing until it is rebuilt.
+    /// True if the index serves no requests until it is rebuilt.
     pub(crate) fn is_index_stopped(&self) -> bool {
         self.0.store.rows.is_stopped()
     }
@@ -115,12 +119,13 @@ impl Engine {
         !has_failed
     }
 
-    /// The first error that showed the index to be damaged.
+    /// The first error that indicated damage to the index.
     pub(crate) fn index_damage(&self) -> Option<String> {
         self.0.store.rows.damage()
     }
 
-    /// Reads a log's batches below `up_to` from the disk, from one at or before `from`, until `visit` returns false.
+    /// Reads a log's batches below `up_to` from disk, starting with a batch at or before `from`, until `visit` returns
+    /// false.
     pub(crate) fn inspect(
         &self,
         log: LogNumber,
@@ -132,7 +137,7 @@ impl Engine {
         Inspector::new(&self.0.store).visit(ids, at, &mut |id, batch| visit(id as Offset, batch))
     }
 
-    /// The ranges of base offsets within `offsets` that each file holds, the newest file first.
+    /// The ranges of base offsets within `offsets`, grouped by the file that holds them, newest file first.
     pub(crate) fn runs_by_file(
         &self,
         log: LogNumber,
@@ -150,12 +155,12 @@ impl Engine {
         Ok(unsealed.into_values().rev().chain(order.iter().filter_map(|file| sealed.remove(file))).collect())
     }
 
-    /// Has every block verified again before it is sent.
+    /// Forces every block to be verified again before it is sent.
     pub(crate) fn forget_verifications(&self) {
         self.0.store.files.forget_verifications();
     }
 
-    /// One step of the scrubber. Returns the bytes that it has read, and whether a pass is complete. Blocking.
+    /// Runs one step of the scrubber. Returns the number of bytes read, and whether a pass is complete. Blocking.
     pub(crate) fn scrub(&self, bytes_per_second: u64) -> Result<(u64, bool), StorageFailure> {
         let mut scrubber = self.0.scrubber.lock();
         if self.is_closed() {
@@ -170,10 +175,11 @@ impl Engine {
         Ok((pace.progress.lock().0, is_complete))
     }
 
-    /// Copies the readable rows of a closed engine into a new index at `to`, with the `known` ones and the cuts.
+    /// Copies the readable rows of a closed engine into a new index at `to`, together with the `known` rows and the
+    /// range tombstones.
     pub(crate) fn salvage_rows(&self, to: &Path, mut known: Vec<Op>) -> Result<Vec<KeyGap>, StorageFailure> {
         let store = &self.0.store;
-        // Otherwise memory is ahead of the rows.
+        // After a failure, the in-memory state is ahead of the stored rows.
         let is_flushed = self.failure().is_none();
         if is_flushed {
             known.extend(store.range_tombstones.lock().rows());
@@ -181,13 +187,14 @@ impl Engine {
         salvaging::copy_rows(&*store.rows.view(), (store.files.folder(), to), &known, is_flushed)
     }
 
-    /// The same for the folder `records` of an engine that does not open.
+    /// Copies the readable rows into a new index at `to`, for the `records` directory of an engine that cannot be
+    /// opened.
     pub(crate) fn salvage_stored_rows(records: &Path, to: &Path) -> Result<Vec<KeyGap>, StorageFailure> {
         salvaging::copy_rows(&DamagedRows::open(&records.join("rows"))?, (records, to), &[], false)
     }
 
-    /// Restores what the data files tell of the rows in `gaps`. Returns the ranges, by log and base offset, whose
-    /// batches may now be incomplete or obsolete. Call it before the first upkeep. Blocking.
+    /// Restores the rows in `gaps` as far as the data files allow. Returns the ranges, by log and base offset, whose
+    /// batches may now be incomplete or obsolete. Must be called before storage maintenance first runs. Blocking.
     pub(crate) fn reindex(&self, gaps: &[KeyGap]) -> Result<Vec<RangeInclusive<(LogNumber, u64)>>, StorageFailure> {
         let ids = |family, tag| gaps.iter().filter_map(|gap| lost_ids(gap, family, tag)).collect::<Vec<_>>();
         let of_blocks = ids(Family::Blocks, Some(blocks::BLOCK_ROW));
@@ -201,14 +208,15 @@ impl Engine {
         Ok(affected.into_iter().map(|ids| split(ids.start)..=split(ids.end)).collect())
     }
 
-    /// Writes, and makes the rows durable without the value log. Blocking; not for a simulated disk.
+    /// Commits `write` and flushes the index, so that the rows are durable without the value log. Blocking; not for use
+    /// on a simulated disk.
     pub(crate) fn write_flushed(&self, write: Write) -> Result<(), StorageFailure> {
         block_on(self.write(write))?;
         self.0.store.flush()
     }
 }
 
-/// The batches whose rows in `family`, with keys that begin with `tag`, may lie in `gap`.
+/// The range of batches whose rows may lie in `gap`, considering the keys in `family` that begin with `tag`.
 fn lost_ids(gap: &KeyGap, family: Family, tag: Option<u8>) -> Option<Range<BatchId>> {
     let id_at = |place: u128| {
         let key = key_at(place);

@@ -1,14 +1,15 @@
-//! The catalog: what the `Blocks` family says about the files that hold blocks.
+//! The catalog: the rows of the `Blocks` family that describe the files that hold blocks.
 //!
 //! | key | value |
 //! |---|---|
 //! | 3, file u32 | [`FileRow`] |
-//! | 4, file u32 | the ranges of batches that the file was made with: log u32, first and last base offset i64 |
+//! | 4, file u32 | the ranges of batches that the file was created with: log u32, first and last base offset i64 |
 //! | 5 | [`Sealing`] |
-//! | 7, file u32 | nothing: the value file was sealed in place for lack of bandwidth, and waits to be sorted |
+//! | 7, file u32 | empty: the value file was sealed in place for lack of bandwidth, and is waiting to be sorted |
 //!
-//! Invariants: a sealed file has its row before it is created, and until it is deleted. The counts only decide when a
-//! file is looked at: it is deleted once its ranges are found to hold no block of it.
+//! Invariants: the row of a sealed file is written before the file is created, and remains until the file is deleted.
+//! The counters only determine when a file is examined: it is deleted only after a check of its ranges finds no block
+//! that points to it.
 
 use std::ops::Range;
 
@@ -29,17 +30,17 @@ const UNSORTED_ROW: u8 = 7;
 const VERSION: u8 = 1;
 const RANGE_BYTES: usize = 4 + 8 + 8;
 
-/// The counts of a file that holds blocks.
+/// The counters of a file that holds blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FileRow {
-    /// The bytes of its batches, dead or alive.
+    /// The total size of its batches, both live and dead.
     pub stored: u64,
     /// The sum of [`SealedBlock::live_bytes`] over the rows that point to it.
     pub live: u64,
-    /// When it first held a deleted batch, or -1; and when the last one was deleted.
+    /// The time when a batch in the file was first deleted, or -1; and the time of the most recent deletion.
     pub dead_since_ms: WallMillis,
     pub changed_ms: WallMillis,
-    /// When retention is expected to have deleted all of it.
+    /// The time by which retention is expected to have deleted all of the file's batches.
     pub expires_ms: WallMillis,
 }
 
@@ -82,7 +83,7 @@ impl FileRow {
         FileRow::find(view, file)?.ok_or_else(|| malformed("row", file))
     }
 
-    /// `None` if the file has no row.
+    /// Looks up the row of `file`; `None` if it has none.
     pub(super) fn find(view: &dyn RowView, file: FileNumber) -> Result<Option<FileRow>, StorageFailure> {
         let row = view.value(Family::Blocks, &key(FILE_ROW, file))?;
         row.map(|row| FileRow::decode(&row).ok_or_else(|| malformed("row", file))).transpose()
@@ -93,7 +94,7 @@ impl FileRow {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Sealing {
     pub next_file: FileNumber,
-    /// No batch is left in a row or in a value file of storage format 1.
+    /// True if no batch remains inline in a row or in a value file of storage format 1.
     pub is_converted: bool,
 }
 
@@ -107,7 +108,7 @@ impl Sealing {
         Op::Put(Family::Blocks, Key::of(&[&[SEALING_ROW]]), Bytes::from(row))
     }
 
-    /// The stored row. Without one the directory has storage format 1.
+    /// Reads the stored row. If there is none, the directory uses storage format 1.
     pub(super) fn read(view: &dyn RowView) -> Result<Sealing, StorageFailure> {
         match view.value(Family::Blocks, &Key::of(&[&[SEALING_ROW]]))?.as_deref() {
             None => Ok(Sealing::first(false)),
@@ -142,7 +143,8 @@ pub(super) fn visit_files(
     })
 }
 
-/// Stores where the `blocks` of a new file lie in their logs. The blocks of one log follow each other, in order.
+/// Builds the row that records which log ranges the `blocks` of a new file cover. The blocks of each log must be
+/// adjacent and in order.
 pub(super) fn put_ranges(file: FileNumber, blocks: &[SealedBlock]) -> Op {
     let mut row = vec![VERSION];
     for of_log in blocks.chunk_by(|one, next| log_of_id(one.first) == log_of_id(next.first)) {
@@ -164,7 +166,7 @@ pub(super) fn ranges_of(view: &dyn RowView, file: FileNumber) -> Result<Vec<Rang
     Ok(ranges.ok_or_else(|| malformed("range list", file))?.chunks(RANGE_BYTES).map(decode).collect())
 }
 
-/// Visits the number of logs that each sealed file was made with, in order.
+/// Visits each sealed file in order, with the number of logs that it was created with.
 pub(super) fn visit_log_counts(
     view: &dyn RowView,
     visit: &mut dyn FnMut(FileNumber, u64),

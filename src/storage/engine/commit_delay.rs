@@ -1,30 +1,32 @@
-//! The group commit delay: when the lane waits briefly for more writes before it commits.
+//! The group commit delay: decides when the write queue waits briefly for more writes before it commits.
 //!
-//! Clients keep a fixed number of requests in flight. The clients that one commit has answered send again while the
+//! Clients keep a fixed number of requests in flight. The clients that one commit has acknowledged send again while the
 //! next commit, with the other clients' writes, is being synced. Two half-size commits then alternate, each with its
-//! own fsync and wake-ups. To merge them, the lane waits until as many writes are queued as were recently in flight, up
-//! to a small cap. It waits only for as long as the awaited writes gain more latency than the queued ones lose. If none
-//! arrives in that time, as with clients that send at a fixed rate, it backs off exponentially.
+//! own fsync and wake-ups. To merge them, the write queue waits until as many writes are queued as were recently in
+//! flight, up to a small cap. It waits only as long as the latency saved for the expected writes exceeds the latency
+//! added to the queued ones. If no write arrives in that time, as with clients that send at a fixed rate, it backs off
+//! exponentially.
 
 use std::time::Duration;
 
 /// The longest delay: even a slow disk gains nothing from a longer one.
 const PAUSE_MAX: Duration = Duration::from_millis(1);
-/// This many queued bytes are committed at once: writing them takes longer than the fsync.
+/// This many queued bytes are committed immediately, because writing them takes longer than the fsync.
 const ENOUGH_BYTES: usize = 128 << 10;
-/// This many queued writes are committed at once: each bears little of the fsync, and a delay would hold up all.
+/// This many queued writes are committed immediately: the fsync cost per write is small, and a delay would hold up all
+/// of them.
 const ENOUGH_WRITES: usize = 24;
 /// Maximum number of commits that skip the delay after delays that gained nothing.
 const SKIPPED_MAX: u32 = 64;
 
-/// The lane's estimate of its write load.
+/// The write queue's estimate of its load.
 #[derive(Default)]
 pub(super) struct CommitDelay {
     /// Writes in flight when the last commit completed: its own, and those queued behind it.
     under_way: usize,
     /// The moving average of a commit's duration.
     commit: Duration,
-    /// Commits that will still skip the delay.
+    /// The number of upcoming commits that skip the delay.
     skipped: u32,
     /// The current back-off, in commits. It doubles with each delay that gains nothing.
     penalty: u32,
@@ -41,7 +43,7 @@ impl CommitDelay {
             self.skipped -= 1;
             return None;
         }
-        // Each queued write loses the pause, and each awaited one saves the rest of a commit.
+        // Each queued write is delayed by the pause, and each expected write saves the remaining time of a commit.
         Some((enough, (self.commit * (enough - queued) as u32 / enough as u32).min(PAUSE_MAX)))
     }
 

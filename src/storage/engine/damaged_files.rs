@@ -1,9 +1,9 @@
-//! The value files and sealed files of a data directory that are known to be damaged.
+//! Tracks the value files and sealed files of a data directory that are known to be damaged.
 //!
-//! Readers, the scrubber and the upkeep report files. The upkeep locates the live batches that are affected, and
-//! replaces the file once no row points to one of them ([`super::maintenance`]).
+//! Readers, the scrubber and storage maintenance report damaged files. Maintenance locates the affected live batches,
+//! and replaces the file once no row points to any of them ([`super::maintenance`]).
 //!
-//! Invariant: nothing here is stored. After a restart, the scrubber finds the damage again.
+//! Invariant: this state is not persisted. After a restart, the scrubber finds the damage again.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -32,7 +32,7 @@ struct KnownDamage {
 struct FileDamage {
     /// The damaged batches that rows point to; `None` until they are located.
     batches: Option<Vec<Range<BatchId>>>,
-    /// [`DamagedFiles::take_batches`] has returned them.
+    /// True once [`DamagedFiles::take_batches`] has returned the batches.
     is_taken: bool,
     is_unreadable: bool,
 }
@@ -40,11 +40,11 @@ struct FileDamage {
 /// Counts of a data directory's damaged files.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct DamageCounts {
-    /// Files that are not replaced yet.
+    /// Damaged files that have not been replaced yet.
     pub current: usize,
-    /// Files found since startup.
+    /// Damaged files found since startup.
     pub found: u64,
-    /// Those of them on which a read returned an I/O error, and such errors of the index and of probes.
+    /// Damaged files on which a read returned an I/O error, plus the I/O errors of the index and of health probes.
     pub unreadable: u64,
 }
 
@@ -74,12 +74,12 @@ impl DamagedFiles {
         }
     }
 
-    /// Counts an I/O error that shows the disk to be failing still.
+    /// Counts an I/O error that shows that the disk is still failing.
     pub(super) fn count_io_error(&self) {
         self.state.lock().unreadable += 1;
     }
 
-    /// Every file, with its damaged batches if they are located.
+    /// Every damaged file, with its damaged batches if they have been located.
     pub(super) fn all(&self) -> Vec<(FileNumber, Option<Vec<Range<BatchId>>>)> {
         self.state.lock().files.iter().map(|(file, damage)| (*file, damage.batches.clone())).collect()
     }
@@ -104,7 +104,7 @@ impl DamagedFiles {
         taken
     }
 
-    /// Has the damaged batches located again: a read may have failed only once.
+    /// Causes the damaged batches to be located again, because a read failure may have been transient.
     pub(super) fn locate_again(&self) {
         for damage in self.state.lock().files.values_mut().filter(|damage| damage.is_taken) {
             if damage.batches.take_if(|batches| !batches.is_empty()).is_some() {

@@ -20,7 +20,8 @@ pub(super) fn block_start(at: u64) -> u64 {
     at - at % BLOCK as u64
 }
 
-/// The size of large buffers: one huge page where pages have 4 KiB. Where huge pages are larger, they get usual pages.
+/// The size of large buffers: one huge page on systems with 4 KiB pages. On systems with larger huge pages, these
+/// buffers use regular pages.
 pub(super) const LARGE_PAGE: usize = 2 << 20;
 
 /// A buffer whose address is a multiple of [`BLOCK`].
@@ -38,7 +39,7 @@ enum Memory {
 }
 
 impl Aligned {
-    /// `length` zeros.
+    /// Allocates a zeroed buffer of `length` bytes.
     pub(super) fn zeroed(length: usize) -> Aligned {
         let bytes = vec![0; length + BLOCK];
         // The vector never grows, so its address is stable.
@@ -74,10 +75,10 @@ impl AsRef<[u8]> for Aligned {
     }
 }
 
-/// The size of an [`Appender`]'s buffer until more is needed, so that a lightly loaded broker needs no huge page.
+/// The initial size of an [`Appender`]'s buffer. It is small so that a lightly loaded broker needs no huge page.
 const APPENDER_BYTES: usize = 16 << 10;
 
-/// Writes consecutive bytes to a file in whole blocks, through a buffer that is used again and again.
+/// Appends bytes to a file in whole blocks, through a reusable buffer.
 pub(super) struct Appender {
     buffer: Aligned,
     /// The file position of `buffer`.
@@ -92,12 +93,12 @@ impl Default for Appender {
 }
 
 impl Appender {
-    /// It writes `bytes` at a time. Only a buffer of the default size grows.
+    /// Creates an appender that writes `bytes` bytes at a time. Only a buffer of the default size can grow.
     pub(super) fn new(bytes: usize) -> Appender {
         Appender { buffer: Aligned::zeroed(bytes), at: 0, filled: 0 }
     }
 
-    /// Goes to byte `at` of a file. `head` holds the bytes between the start of its block and `at`.
+    /// Seeks to byte `at` of a file. `head` holds the bytes between the start of the containing block and `at`.
     pub(super) fn seek(&mut self, at: u64, head: &[u8]) {
         self.at = at - head.len() as u64;
         self.filled = head.len();
@@ -111,7 +112,8 @@ impl Appender {
 
     pub(super) fn put(&mut self, file: &dyn DiskFile, mut bytes: &[u8]) -> io::Result<()> {
         if self.filled + bytes.len() >= self.buffer.length && self.buffer.length == APPENDER_BYTES {
-            // A huge page is one transfer to the disk, whereas small pages are one segment each: 50% slower.
+            // A huge page is a single transfer to the disk, whereas each small page is a separate segment, which is 50%
+            // slower.
             let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
             self.buffer.as_mut_slice()[..self.filled].copy_from_slice(&small.as_ref()[..self.filled]);
         }
@@ -130,7 +132,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Writes the buffer, padded with zeros to a whole block. Returns the bytes of that block before the padding.
+    /// Writes the buffer, padded with zeros to a whole block. Returns the bytes of the last block that precede the
+    /// padding.
     pub(super) fn flush(&mut self, file: &dyn DiskFile) -> io::Result<&[u8]> {
         let whole = self.filled.next_multiple_of(BLOCK);
         let buffer = self.buffer.as_mut_slice();
@@ -142,7 +145,7 @@ impl Appender {
     }
 }
 
-/// The bytes `at..at + length` of `file`.
+/// Reads the bytes `at..at + length` of `file`.
 pub(super) fn read_exact(file: &dyn DiskFile, at: u64, length: usize) -> io::Result<Bytes> {
     let before = (at - block_start(at)) as usize;
     let end = before + length;
@@ -164,7 +167,7 @@ pub(super) struct Pooled {
 }
 
 impl Pool {
-    /// A buffer, which may still hold old contents, unless `count_max` are in use.
+    /// Takes a buffer, which may still hold old contents; `None` if `count_max` buffers are in use.
     pub(super) fn try_take(self: &Arc<Pool>, count_max: usize) -> Option<Pooled> {
         // Each buffer in use holds one reference to the pool, as does the pool's single owner.
         let pool = self.clone();

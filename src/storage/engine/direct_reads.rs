@@ -1,9 +1,10 @@
-//! Consumers read uncached blocks past the page cache the first time, and one fetch ahead.
+//! Direct reads for consumers: the first read of an uncached block bypasses the page cache, with one fetch of
+//! read-ahead.
 //!
 //! Adding pages to the cache, copying them to verify them, and sending them takes much more CPU time than a direct read
 //! into one huge page. Blocks that are read a second time go through the page cache, and stay there.
 //!
-//! Invariant: nothing waits for a buffer. While none is free, reads go through the page cache.
+//! Invariant: no read waits for a buffer. While no buffer is free, reads go through the page cache.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -23,9 +24,10 @@ use super::volume::BLOCK;
 use ottla_base::env::Env;
 use ottla_base::memory::sorting_bytes;
 
-/// The blocks that are remembered as read once: 4 GB of batches.
+/// The maximum number of blocks that are remembered as having been read once: 4 GB of batches.
 const REMEMBERED_MAX: usize = 16 << 10;
-/// The runs are read one after the other. More of them are faster through the page cache, which reads in parallel.
+/// The maximum number of runs in a direct read, which reads them sequentially. With more runs the page cache is faster,
+/// because it reads in parallel.
 const RUNS_MAX: usize = 8;
 /// How long blocks that were read ahead keep their buffer.
 const AHEAD_KEPT_FOR: Duration = Duration::from_secs(5);
@@ -33,7 +35,7 @@ const AHEAD_KEPT_FOR: Duration = Duration::from_secs(5);
 /// A read that is done by the first thread that needs its result.
 type LazyRead = Arc<LazyLock<Option<Vec<Bytes>>, Box<dyn FnOnce() -> Option<Vec<Bytes>> + Send>>>;
 
-/// The state of one data directory.
+/// The direct read state of one data directory.
 pub(super) struct DirectReads {
     buffers: Arc<Pool>,
     buffers_max: usize,
@@ -47,7 +49,8 @@ impl DirectReads {
         DirectReads { buffers: Arc::default(), buffers_max, read_once: Mutex::default(), ahead: Mutex::default() }
     }
 
-    /// The unverified bytes of the `wanted` blocks, unless they are for the page cache. Starts on the `next`. Blocking.
+    /// Returns the unverified bytes of the `wanted` blocks, or `None` if they should be read through the page cache.
+    /// Also starts the read-ahead of `next`. Blocking.
     pub(super) fn read(&self, files: &DataFiles, wanted: &[ValuePlace], next: &[ValuePlace]) -> Option<Vec<Bytes>> {
         let started = self.ahead.lock().extract_if(.., |(places, ..)| places[0] == wanted[0]).next();
         let started = started.filter(|(places, ..)| places.starts_with(wanted)).map(|(_, read, _)| read);
@@ -59,7 +62,8 @@ impl DirectReads {
             && let Some(read) = self.prepare(files, next)
         {
             self.ahead.lock().push((next.to_vec(), read.clone(), files.env().now()));
-            // One poll starts it. It takes none of the threads that directories share; the buffers are its bound.
+            // A single poll starts the read. It does not use the threads that directories share; the number of buffers
+            // limits its concurrency.
             files.env().priority_blocking(move || read.is_some()).now_or_never();
         }
         let bytes = read.as_deref()?[..wanted.len()].to_vec();
@@ -77,7 +81,7 @@ impl DirectReads {
         self.buffers.clear();
     }
 
-    /// `None` unless `places` are a few runs that are not cached, and a buffer is free.
+    /// Prepares a direct read. Returns `None` unless `places` form a few uncached runs and a buffer is free.
     fn prepare(&self, files: &DataFiles, places: &[ValuePlace]) -> Option<LazyRead> {
         let mut parts = Vec::new();
         let mut filled = 0;
@@ -91,7 +95,7 @@ impl DirectReads {
             let slices: Vec<_> = run.iter().map(|place| offset(place.at)..offset(place.end())).collect();
             let used = filled..offset(range.end);
             filled = used.end.next_multiple_of(BLOCK);
-            // While the read has the file, it is neither truncated nor overwritten.
+            // While the read holds the file, the file is neither truncated nor overwritten.
             parts.push((file, files.open_directly(run[0].file).ok()?, start, used, slices));
         }
         let mut buffer = (1..=LARGE_PAGE).contains(&filled).then(|| self.buffers.try_take(self.buffers_max))??;

@@ -17,21 +17,21 @@ pub(super) enum OpenMode {
     Cached,
     /// For reading; with direct I/O if the flag is set and the file system supports it.
     Read(bool),
-    /// As `Read`, and for writing. A missing file is created.
+    /// Like `Read`, but also for writing. Creates the file if it is missing.
     Write(bool),
 }
 
-/// A file system. A new, renamed or removed name survives a power cut only after [`Disk::sync_folder`].
+/// A file system. Creating, renaming or removing a file survives a power failure only after [`Disk::sync_folder`].
 pub(super) trait Disk: Send + Sync {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
-    /// The names in a folder, in any order.
+    /// Lists the file names in a directory, in no particular order.
     fn list(&self, folder: &Path) -> io::Result<Vec<String>>;
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove(&self, path: &Path) -> io::Result<()>;
     fn sync_folder(&self, folder: &Path) -> io::Result<()>;
 }
 
-/// An open file, read-only by default. Written bytes survive a power cut only after [`DiskFile::sync`].
+/// An open file, read-only by default. Written bytes survive a power failure only after [`DiskFile::sync`].
 pub(super) trait DiskFile: Send + Sync {
     /// Fills `buffer` from byte `at`. Returns the bytes read, fewer at the end of the file.
     fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize>;
@@ -54,7 +54,7 @@ pub(super) trait DiskFile: Send + Sync {
         Ok(false)
     }
 
-    /// `None` on a simulated disk.
+    /// The underlying operating system file; `None` on a simulated disk.
     fn kernel_file(&self) -> Option<&File> {
         None
     }
@@ -69,7 +69,7 @@ pub(super) trait DiskFile: Send + Sync {
         Ok(())
     }
 
-    /// As [`DiskFile::read`]; the end of the file is an error.
+    /// Like [`DiskFile::read`], but reaching the end of the file is an error.
     fn read_exact(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
         if self.read(buffer, at)? < buffer.len() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
@@ -116,7 +116,8 @@ impl DiskFile for File {
                 Ok(0) => break,
                 Ok(count) => {
                     filled += count;
-                    // Only the end of the file causes such a short read, and direct I/O could not go on from there.
+                    // Only the end of the file causes such a short read, and direct I/O could not continue from an
+                    // unaligned position.
                     if !(at + filled as u64).is_multiple_of(BLOCK as u64) {
                         break;
                     }
@@ -161,7 +162,7 @@ impl DiskFile for File {
     }
 }
 
-/// `None` if the file does not exist.
+/// Converts a "file not found" error into `None`.
 pub(super) fn unless_missing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -1,8 +1,9 @@
-//! The value files and sealed files of a data directory, as readers open them and as the upkeep removes them.
+//! The value files and sealed files of a data directory: opening them for readers, and removing them for storage
+//! maintenance.
 //!
-//! Invariants: files are opened on demand, and at most [`OPEN_MAX`] stay open unused. A reader that has a file keeps
-//! its bytes: only a file without readers is truncated or overwritten. A file that was sent from is never overwritten,
-//! because a socket may hold its pages long after the last reader.
+//! Invariants: files are opened on demand, and at most [`OPEN_MAX`] unused files stay open. The contents of a file stay
+//! valid while a reader holds it: only a file without readers is truncated or overwritten. A file that has been used
+//! for zero-copy sends is never overwritten, because a socket may hold its pages long after the last reader is done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,25 +25,26 @@ use super::verifications::VALID_MAX;
 use super::watched_file::{ReadWatch, WatchedFile};
 use ottla_base::env::Env;
 
-/// The most files that stay open without a reader.
+/// The maximum number of files that stay open without a reader.
 const OPEN_MAX: usize = 128;
 
 #[derive(Default)]
 struct OpenFiles {
-    /// Each with the value of `uses` at its last use.
+    /// The open files, each with the value of `uses` at its last use.
     files: BTreeMap<FileNumber, (Arc<CachedFile>, u64)>,
     uses: u64,
     /// `uses` at the last call of [`DataFiles::close_idle`].
     uses_seen: u64,
     removals: u64,
-    /// The value files that were sent from, and the newest one that an earlier process may have sent from.
+    /// The value files that were used for zero-copy sends, and the newest one that an earlier process may have used
+    /// that way.
     sent: BTreeSet<FileNumber>,
     inherited: FileNumber,
     /// Deleted files that responses still use, each with the time of its deletion.
     deleted: Vec<(Arc<CachedFile>, Instant)>,
 }
 
-/// The files below one folder `records`.
+/// The data files in one `records` directory.
 pub(super) struct DataFiles {
     env: Env,
     pub disk: Arc<dyn Disk>,
@@ -109,8 +111,8 @@ impl DataFiles {
         Ok(numbers)
     }
 
-    /// Opens a file for reads in whole blocks. Unlike one from [`DataFiles::get`], it may be truncated or overwritten
-    /// once it is dead.
+    /// Opens a file for block-aligned reads. Unlike a file from [`DataFiles::get`], it may be truncated or overwritten
+    /// once it holds no live data.
     pub(super) fn open_directly(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(self.open_watched(number, OpenMode::Read(self.direct))?))
     }
@@ -132,7 +134,7 @@ impl DataFiles {
         path_in(&folder_of(&self.folder, number), number, suffix)
     }
 
-    /// A file for a reader; `None` if it does not exist.
+    /// Returns a shared file for a reader; `None` if it does not exist.
     pub(super) fn get(&self, number: FileNumber) -> io::Result<Option<Arc<CachedFile>>> {
         loop {
             let removals = {
@@ -147,7 +149,7 @@ impl DataFiles {
             let Some(file) = unless_missing(self.open_watched(number, OpenMode::Cached))? else { return Ok(None) };
             let file = Arc::new(CachedFile::new(file)?);
             let open = &mut *self.open.lock();
-            // The file may be the one that was removed meanwhile.
+            // If a file was removed in the meantime, it may have been this one.
             if open.removals == removals {
                 open.close_unused(OPEN_MAX - 1);
                 return Ok(Some(open.files.entry(number).or_insert((file, open.uses)).0.clone()));
@@ -155,11 +157,12 @@ impl DataFiles {
         }
     }
 
-    /// As [`DataFiles::get`], for a reader that sends ranges of the file; `None` if it must copy them.
+    /// Like [`DataFiles::get`], for a reader that sends ranges directly from the file; `None` if the reader must copy
+    /// them instead.
     pub(super) fn get_for_sending(&self, number: FileNumber) -> Option<Arc<CachedFile>> {
         let file = self.get(number).ok()?.filter(|file| file.can_send() && !self.damage().contains(number))?;
         let open = &mut *self.open.lock();
-        // Stalled responses must not use up the descriptors.
+        // Stalled responses must not exhaust the file descriptors.
         (open.files.len() + open.deleted.len() <= 2 * OPEN_MAX || Arc::weak_count(&file) > 0).then_some(())?;
         if number & SEALED == 0 {
             open.sent.extend(open.files.contains_key(&number).then_some(number));
@@ -178,7 +181,7 @@ impl DataFiles {
         self.open.lock().uses
     }
 
-    /// Closes the files that no reader has, if none was read since the last call.
+    /// Closes the files that have no reader, if no file was read since the last call.
     pub(super) fn close_idle(&self) {
         let open = &mut *self.open.lock();
         if std::mem::replace(&mut open.uses_seen, open.uses) == open.uses {
@@ -187,7 +190,8 @@ impl DataFiles {
     }
 
     /// Closes the deleted files that responses no longer use, or have used for a minute. Those responses then look for
-    /// their batches in other files. If it `is_urgent`, closes all, and the connections that wait with them. Blocking.
+    /// their batches in other files. If `is_urgent` is set, closes all deleted files, and the connections that are
+    /// waiting to send from them. Blocking.
     pub(super) fn close_deleted(&self, is_urgent: bool) {
         let now = self.env.now();
         let is_due =
@@ -196,7 +200,7 @@ impl DataFiles {
         closed.iter().for_each(|(file, _)| file.is_revoked.store(is_urgent, Ordering::Relaxed));
     }
 
-    /// No file is added or removed while the result is held.
+    /// Prevents files from being added or removed while the returned guard is held.
     pub(super) fn hold(&self) -> MutexGuard<'_, ()> {
         self.names.lock()
     }
@@ -208,7 +212,7 @@ impl DataFiles {
         Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class }))
     }
 
-    /// Gives a complete draft its name, on stable storage.
+    /// Durably renames a complete draft to its final name.
     pub(super) fn add(&self, number: FileNumber) -> io::Result<()> {
         let _changing = self.hold();
         self.disk.rename(&self.path_as(number, DRAFT), &self.path(number))?;
@@ -216,7 +220,7 @@ impl DataFiles {
     }
 
     /// Removes a file that no row points to, or its draft. With `as_spare`, a value file that nothing else uses is kept
-    /// to be overwritten, and the result is true. Blocking, for a fraction of a second.
+    /// as a spare to be overwritten, and the result is true. Blocks for a fraction of a second.
     pub(super) fn remove(&self, number: FileNumber, as_spare: bool) -> io::Result<bool> {
         let folder = folder_of(&self.folder, number);
         let path = self.path(number);
@@ -233,7 +237,7 @@ impl DataFiles {
         let used = shared.map(|(file, _)| file).filter(is_used);
         let is_read = used.is_some();
         self.open.lock().deleted.extend(used.map(|file| (file, self.env.now())));
-        // The sectors of a damaged file are not used again.
+        // The sectors of a damaged file are not reused.
         let as_spare = as_spare && !was_sent && !self.damage().contains(number);
         self.damage().forget(number);
         if renamed.is_none() && number & SEALED == 0 {
@@ -248,7 +252,7 @@ impl DataFiles {
         self.delete(&removed, &folder, is_read).map(|()| false)
     }
 
-    /// Deletes a spare.
+    /// Deletes a spare file.
     pub(super) fn remove_spare(&self, number: FileNumber) -> io::Result<()> {
         self.delete(&self.path_as(number, SPARE), &folder_of(&self.folder, number), false)
     }
@@ -256,7 +260,7 @@ impl DataFiles {
     fn delete(&self, path: &Path, folder: &Path, is_read: bool) -> io::Result<()> {
         let file = self.disk.open(path, OpenMode::Write(false))?;
         self.disk.remove(path)?;
-        // The file's row is deleted next, and nothing would look for a file that a power cut brought back.
+        // The file's row is deleted next, so a file that reappeared after a power failure would never be cleaned up.
         self.disk.sync_folder(folder)?;
         if !is_read && let Err(error) = file.free(&self.env, &|| self.scheduler().has_producers()) {
             tracing::debug!(
@@ -267,20 +271,21 @@ impl DataFiles {
         Ok(())
     }
 
-    /// Has every block verified again before it is sent, also by the responses that have a range of it.
+    /// Forces every block to be verified again before it is sent, even by responses that already reference a range of
+    /// it.
     pub(super) fn forget_verifications(&self) {
         *self.watch.verifications.lock() = Default::default();
         self.open.lock().files.values().for_each(|(file, _)| _ = file.misses.fetch_add(1, Ordering::Relaxed));
     }
 }
 
-/// True if a reader has the file, or a response has a range of it.
+/// True if a reader holds the file, or a response references a range of it.
 fn is_used(file: &Arc<CachedFile>) -> bool {
     Arc::strong_count(file) > 1 || Arc::weak_count(file) > 0
 }
 
 impl OpenFiles {
-    /// Closes the files that were used least recently and have no reader, until at most `count` are open.
+    /// Closes the least recently used files that have no reader, until at most `count` are open.
     fn close_unused(&mut self, count: usize) {
         while self.files.len() > count {
             let unused = self.files.iter().filter(|(_, (file, _))| !is_used(file));

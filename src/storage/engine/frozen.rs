@@ -35,11 +35,11 @@ use crate::keys::{self, Family, Key};
 /// The rows of one family that recovery would change: the new value, or `None` for a deletion.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// Changes over the rows of one family.
+/// The in-memory changes that overlay the rows of one family.
 #[derive(Default)]
 struct Overlay {
     changes: Changes,
-    /// Deleted ranges, start to end, that do not overlap.
+    /// Non-overlapping deleted ranges, as a map from start to end.
     deleted: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
@@ -76,18 +76,18 @@ impl Overlay {
 pub enum Batch<'a> {
     /// The batch is in the row.
     Inline(&'a [u8]),
-    /// File number, byte and length in a value file or a sealed file.
+    /// File number, byte position and length in a value file or a sealed file.
     Placed(u32, u64, u32),
 }
 
-/// A row as it is stored. A sealed batch comes as the row that it would have if it had one of its own.
+/// A stored row. A sealed batch is presented as the row that it would have if it had its own.
 pub struct Row<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
 }
 
 impl Row<'_> {
-    /// The row read as one of the `Batches` family; `None` if it is malformed.
+    /// Decodes the row as a row of the `Batches` family; `None` if it is malformed.
     pub fn batch(&self) -> Option<Batch<'_>> {
         match self.value.split_first() {
             Some((0, batch)) => Some(Batch::Inline(batch)),
@@ -96,13 +96,13 @@ impl Row<'_> {
     }
 }
 
-/// The `records` folder of a data directory.
+/// A read-only view of the `records` directory of a data directory.
 pub struct Frozen {
     folder: PathBuf,
     rows: DB,
     /// The file that was read last.
     open: Mutex<Option<(FileNumber, Arc<dyn DiskFile>)>>,
-    /// The files with findings. They are read past the page cache, which must not get their bytes.
+    /// The files with findings. Reads of them bypass the page cache, so that their bytes do not enter it.
     damaged: BTreeSet<PathBuf>,
     groups: BTreeMap<FileNumber, Vec<ValueGroup>>,
     position: Option<Position>,
@@ -110,13 +110,13 @@ pub struct Frozen {
 }
 
 impl Frozen {
-    /// Opens the `records` folder and reads the commits that recovery would replay. With `thorough`, every commit of
+    /// Opens the `records` directory and reads the commits that recovery would replay. With `thorough`, every commit of
     /// the value log is checked.
     pub fn open(folder: &Path, thorough: bool, findings: &mut Vec<Finding>) -> Result<Frozen, StorageFailure> {
         Frozen::open_counting(folder, thorough, findings, &AtomicU64::default())
     }
 
-    /// As [`Frozen::open`]; adds the bytes of the value log to `read_bytes` as they are read.
+    /// Like [`Frozen::open`], but adds the bytes of the value log to `read_bytes` as they are read.
     pub fn open_counting(
         folder: &Path,
         thorough: bool,
@@ -149,7 +149,7 @@ impl Frozen {
         Ok(frozen)
     }
 
-    /// Checks every byte of the sealed files, and compares the counts of the catalog with the blocks.
+    /// Checks every byte of the sealed files, and compares the catalog's counters with the blocks.
     fn check_blocks(&self, findings: &mut Vec<Finding>, read_bytes: &AtomicU64) -> Result<(), StorageFailure> {
         let wrong = audit::audit(self, &|number| self.file(number).and_then(|file| file.length()).ok())?;
         findings
@@ -159,7 +159,7 @@ impl Frozen {
             sealed.extend((number & SEALED != 0 && row.live > 0).then_some(number))
         })?;
         for number in sealed {
-            // The audit has reported a file that is missing.
+            // The audit has already reported any missing file.
             let path = path_of(&self.folder, number);
             let Ok(file) = WindowedFile::on_device(&path) else { continue };
             match examine_sealed(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
@@ -228,7 +228,7 @@ impl Frozen {
         Ok(())
     }
 
-    /// Reads every block of every table, also those whose rows are deleted or superseded.
+    /// Reads every block of every table, including blocks whose rows are deleted or superseded.
     pub fn check_tables(&self, findings: &mut Vec<Finding>) -> Result<(), StorageFailure> {
         for family in FAMILIES {
             let mut rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, everything());
@@ -270,7 +270,8 @@ impl Frozen {
         Ok(())
     }
 
-    /// The rows that batches would have if they had their own. A block that cannot be split is one row without bytes.
+    /// The rows that the batches would have if each had its own. A block that cannot be split yields a single row of
+    /// length zero.
     fn rows_of(&self, located: BatchSource) -> Vec<(BatchId, BatchRow)> {
         let block = match located {
             BatchSource::Batch(id, row) => return vec![(id, row)],

@@ -1,6 +1,6 @@
 //! Handling of a full disk: a write that finds no space changes nothing, and is retried until there is space.
 //!
-//! Writes are never refused here, because they cannot be undone: their offsets are already assigned, and later writes
+//! Writes are never rejected here, because they cannot be undone: their offsets are already assigned, and later writes
 //! depend on them. Meanwhile [`crate::reserve`] rejects new produce requests.
 
 use std::io;
@@ -19,11 +19,11 @@ pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
 pub(super) enum Failure {
     /// The disk is full. Nothing was changed.
     DiskFull(String, Shortage),
-    /// The directory has failed for good.
+    /// The directory has failed permanently.
     Final(StorageFailure),
 }
 
-/// What a full disk lacks.
+/// The resource that is exhausted when a disk is reported as full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shortage {
     Space,
@@ -107,8 +107,8 @@ impl Fullness {
     }
 }
 
-/// Calls `attempt` until it succeeds or fails for good. While the disk is full, `wait` is called between attempts, and
-/// gives up by returning false.
+/// Calls `attempt` until it succeeds or fails permanently. While the disk is full, `wait` is called between attempts,
+/// and gives up by returning false.
 pub(super) fn retry_while_full<T>(
     wait: &dyn Fn(&str) -> bool,
     mut attempt: impl FnMut() -> Result<T, Failure>,

@@ -1,11 +1,15 @@
-//! Reading value files group by group, for recovery and for `ottla verify`. A *group* is the stored form of one commit.
+//! Reads value files group by group, for recovery and for `ottla verify`. A *group* is the stored form of one commit.
 //!
-//! Invariants: nothing is written. A walk accounts for every byte of a file: it is in the file header, covered by a
-//! group's checksum, a zero after the last group, or reported. A group that is cut off at the end of the last file is a
-//! torn write and only a note, unless changing one byte of its header makes it valid: then that byte was corrupted. A
-//! last group that was written over zeros and lacks a sector is also a note, unless one changed byte explains its
-//! checksum. So is a broken group that no later one knows to have been synced, and the last group of a reused file,
-//! unless one small change explains it. The old bytes behind that are nothing at all.
+//! Invariants: nothing is written. A walk accounts for every byte of a file: each byte is in the file header, covered
+//! by a group's checksum, a zero after the last group, or reported. The following cases are reported as a note rather
+//! than as damage:
+//!
+//! * A truncated group at the end of the last file, which is a torn write. If changing one byte of its header makes it
+//!   valid, that byte was corrupted instead.
+//! * A last group that was written over zeros and lacks a sector, unless one changed byte explains its checksum.
+//! * An invalid group that no later group records as having been synced.
+//! * The last group of a reused file, unless one small change explains it. The stale bytes after it are not reported at
+//!   all.
 
 use std::io;
 use std::ops::Range;
@@ -25,10 +29,10 @@ use crate::findings::Finding;
 
 /// The smallest unit that a disk writes atomically.
 const SECTOR: usize = 512;
-/// How far behind a broken group the old bytes of a reused file are searched for a valid one.
+/// How far past an invalid group the stale bytes of a reused file are searched for a valid group.
 const SEARCHED_BYTES_MAX: u64 = 32 << 20;
-/// In a reused file, any changed byte of a group up to this size counts as damage. In a larger one only a flipped bit
-/// does, because a torn write would too often look like a changed byte.
+/// In a reused file, any single changed byte in a group up to this size is treated as damage. In a larger group only a
+/// flipped bit is, because a torn write would too often look like a changed byte.
 const SMALL_GROUP_BYTES: u64 = 64 << 10;
 const LAST_GROUP_DAMAGED: &str = "the most recently written data in this file is corrupt (checksum mismatch)";
 
@@ -38,7 +42,8 @@ pub(super) struct ValueGroup {
     pub at: u64,
     pub values_bytes: u64,
     pub rows_bytes: u64,
-    /// The group was to be synced, and the bytes before this position had been when it was written.
+    /// Set if the group was written with sync enabled: all bytes before this position had been synced when it was
+    /// written.
     pub synced_before: Option<u64>,
     pub is_padded: bool,
 }
@@ -76,7 +81,7 @@ pub(super) struct StoredFile {
     pub number: FileNumber,
     pub path: PathBuf,
     pub length: u64,
-    /// The kind and the salt; `None` if the header is invalid.
+    /// The file kind and the checksum salt; `None` if the header is invalid.
     pub header: Option<(FileKind, u32)>,
     file: Arc<dyn DiskFile>,
 }
@@ -108,7 +113,7 @@ impl StoredFile {
     pub(super) fn open(disk: &dyn Disk, folder: &Path, number: FileNumber) -> io::Result<StoredFile> {
         let path = value_format::path_in(folder, number, VALUES);
         let file = disk.open(&path, OpenMode::Cached)?;
-        // Readers may have cached it, but the device is what is examined.
+        // Readers may have cached the file, but the check must read from the device.
         file.forget_cached()?;
         StoredFile::over(file, path, number)
     }
@@ -161,7 +166,7 @@ impl StoredFile {
         Ok(findings)
     }
 
-    /// What the invalid bytes at `at` are, and the position of a valid group after them if they are damage.
+    /// Classifies the invalid bytes at `at`. If they are damage, also returns the position of a valid group after them.
     pub(super) fn examine(&self, at: u64, is_last: bool, salt: u32) -> io::Result<(Option<Finding>, Option<u64>)> {
         let next = self.next_group(at + 1, salt, &|_| true)?;
         if is_last && let Some(finding) = self.unfinished(at, next.is_some(), salt)? {
@@ -170,8 +175,9 @@ impl StoredFile {
         Ok((Some(self.explain(at, next, is_last, salt)?), next))
     }
 
-    /// What is to be said if the invalid bytes at `at` of the last file may be no damage: groups that were written at
-    /// the same time as later ones, or the end of a reused file. `None` if they need another explanation.
+    /// Returns the finding, if any, for invalid bytes at `at` in the last file that may not be damage: groups that were
+    /// in flight together with later ones, or the end of a reused file. Returns `None` if the bytes need another
+    /// explanation.
     fn unfinished(&self, at: u64, has_next: bool, salt: u32) -> io::Result<Option<Option<Finding>>> {
         let what = "incomplete write, typical of a power failure; it will be truncated at startup";
         let note = Finding::note(&self.path, Some(at), what);
@@ -187,8 +193,9 @@ impl StoredFile {
         Ok(has_old_bytes.then(|| group.map(|_| note)))
     }
 
-    /// True if a group at `at` is one bit or byte away from a valid one that zeros fill up to its last block. Old bytes
-    /// cannot be told from missing sectors, so other damage to it looks like a torn write.
+    /// True if the group at `at` differs by one bit or byte from a valid group that is zero-padded to the end of its
+    /// last block. Stale bytes cannot be distinguished from missing sectors, so any other damage to the group looks
+    /// like a torn write.
     fn has_small_change(&self, at: u64, salt: u32) -> io::Result<bool> {
         let stored = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
         for flipped in std::iter::once(None).chain((0..8 * stored.len()).map(Some)) {
@@ -238,7 +245,7 @@ impl StoredFile {
         Ok(at)
     }
 
-    /// The group at `at` and its rows, if its checksum is right.
+    /// The group at `at` and its rows, if its checksum is valid.
     pub(super) fn whole_group(&self, at: u64, salt: u32) -> io::Result<Option<(ValueGroup, Vec<u8>)>> {
         let header = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
         let Some(group) = ValueGroup::of_header(&header, at).filter(|group| group.end() <= self.length) else {
@@ -311,7 +318,7 @@ impl StoredFile {
         Ok(Finding::note(&self.path, Some(at), what))
     }
 
-    /// True if the file ends with preallocated zeros, and a sector of its broken last group, at `at`, is still zero.
+    /// True if the file ends with preallocated zeros, and a sector of its invalid last group, at `at`, is still zero.
     fn lacks_a_sector(&self, at: u64, group: Option<ValueGroup>, salt: u32) -> io::Result<bool> {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let used = used_bytes(&bytes).max(group.map_or(0, |group| (group.end() - at) as usize));
@@ -328,7 +335,7 @@ impl StoredFile {
             }
             start += sector.len();
         }
-        // Records may contain sectors of zeros, so those alone do not prove a power cut.
+        // Records may contain sectors of zeros, so those alone do not prove a power failure.
         let changed = group.and_then(|it| changed_byte(&bytes[..(it.summed_end() - at) as usize], salt, |_| true));
         Ok(zero_sectors.iter().any(|sector| changed.is_none_or(|place| sector.contains(&place))))
     }
@@ -353,12 +360,12 @@ impl StoredFile {
     }
 }
 
-/// Bytes up to the last one that is not zero.
+/// The length of `bytes` without trailing zeros.
 fn used_bytes(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
 }
 
-/// True if the checksum at the end of the header is that of the rest of it and the body.
+/// True if the checksum at the end of the header matches the rest of the header and the body.
 fn is_whole(header: &[u8], body: &[u8], salt: u32) -> bool {
     checksum_difference(header, body, salt) == 0
 }

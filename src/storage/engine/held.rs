@@ -1,7 +1,8 @@
-//! The newest batches in memory, by their place in the value log, so that sealing need not read them back. They are
-//! the very buffers that were committed, and that the tail cache serves to consumers and followers.
+//! Holds the newest batches in memory, keyed by their location in the value log, so that sealing does not have to read
+//! them back. They are the same buffers that were committed, and that the tail cache serves to consumers and followers.
 //!
-//! Invariant: this is only a cache. What is beyond the limit, or was not asked for, is read from the file.
+//! Invariant: this is only a cache. Batches that exceed the limit, or that were not selected to be held, are read from
+//! the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +15,18 @@ use super::value_format::{FileNumber, Position};
 use super::values::NewValue;
 use crate::keys::LogNumber;
 
-/// A directory that writes little keeps nothing: holding starts once one part in this many of a file is written.
+/// Holding starts once `1 / FIRST_HELD_SHARE` of a file has been written, so a directory with little write traffic
+/// holds nothing.
 const FIRST_HELD_SHARE: u64 = 128;
 /// The memory that a held batch takes in addition to its bytes.
 const ENTRY_BYTES: u64 = 128;
 
-/// How much is held.
+/// Limits on the bytes that are held in memory.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct HoldLimits {
     /// A value file is closed once this much of it is held.
     pub window_bytes: u64,
-    /// For all files together. With 0, nothing is held.
+    /// The limit for all files combined. With 0, nothing is held.
     pub bytes_max: u64,
 }
 
@@ -38,7 +40,7 @@ pub(super) struct HeldValues {
 #[derive(Default)]
 struct HeldFiles {
     limits: HoldLimits,
-    /// The logs that are expected to stay in place.
+    /// The logs whose batches are not held, because they are expected to be sealed in place.
     skipped: BTreeSet<LogNumber>,
     files: BTreeMap<FileNumber, HeldFile>,
     is_started: bool,
@@ -47,7 +49,7 @@ struct HeldFiles {
 /// The held batches of one value file.
 #[derive(Default)]
 pub(super) struct HeldFile {
-    /// Each with its position in the file, in ascending order.
+    /// The batches with their positions in the file, in ascending order.
     values: Vec<(u64, Bytes)>,
     logs: BTreeMap<LogNumber, u64>,
     bytes: u64,
@@ -67,7 +69,7 @@ impl HeldValues {
         if limits.bytes_max == 0 || values.is_empty() || !*is_started {
             return false;
         }
-        // A batch keeps its whole buffer alive, so it is copied if its neighbours there may not be held.
+        // A batch keeps its whole buffer alive, so it is copied if other batches in that buffer might not be held.
         let is_shared = is_appends && skipped.is_empty();
         let file = files.entry(position.file).or_default();
         file.total_bytes = self.total_bytes.clone();
@@ -90,12 +92,12 @@ impl HeldValues {
         self.state.lock().files.remove(&number).unwrap_or_default()
     }
 
-    /// True if a file before `active` was written while holding was on.
+    /// True if a file before `active` was written while holding was enabled.
     pub(super) fn has_closed_file(&self, active: FileNumber) -> bool {
         self.state.lock().files.range(..active).next().is_some()
     }
 
-    /// With a limit of 0, all batches are dropped.
+    /// Sets the limits. With a limit of 0, all held batches are dropped.
     pub(super) fn set_limits(&self, limits: HoldLimits) {
         let mut state = self.state.lock();
         state.limits = limits;
@@ -117,12 +119,12 @@ impl HeldValues {
 }
 
 impl HeldFile {
-    /// The bytes that are held of a log, including those of batches that were deleted since.
+    /// The bytes that are held for a log, including batches that have since been deleted.
     pub(super) fn bytes_of(&self, log: LogNumber) -> u64 {
         self.logs.get(&log).copied().unwrap_or(0)
     }
 
-    /// The held batches from byte `at` of the file on, each with its position.
+    /// The held batches at or after byte `at` of the file, each with its position.
     pub(super) fn starting_at(&self, at: u64) -> &[(u64, Bytes)] {
         &self.values[self.values.partition_point(|(start, _)| *start < at)..]
     }

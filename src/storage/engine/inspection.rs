@@ -1,7 +1,7 @@
-//! Reading batches from the disk past every cache, to tell the sound ones from the damaged ones.
+//! Reads batches from disk, bypassing every cache, to distinguish intact batches from damaged ones.
 //!
-//! Invariant: a batch counts as damaged only if a second read fails too, and its row has not changed in between. The
-//! upkeep may delete or reuse a file at any time.
+//! Invariant: a batch is considered damaged only if a second read also fails and its row has not changed in between,
+//! because storage maintenance may delete or reuse a file at any time.
 
 use std::io;
 use std::ops::Range;
@@ -22,11 +22,11 @@ use super::write::{StorageFailure, io_failed};
 /// The bytes that one plan covers.
 const STEP: PlanLimits = PlanLimits::of(1 << 20);
 
-/// What is stored from one key on.
+/// The result of inspecting the data that starts at one key.
 #[derive(Clone, Debug)]
 pub(crate) enum StoredBatch {
     Sound(Bytes),
-    /// One batch, or all those of a block, with their stored size if that is known.
+    /// One damaged batch, or all batches of a damaged block, with the stored size if it is known.
     Damaged(Option<u64>),
 }
 
@@ -41,7 +41,8 @@ impl Inspector<'_> {
         Inspector { store, open: None }
     }
 
-    /// Visits the batches in `ids` in order until `visit` returns false. The first is at or before `at`, if any is.
+    /// Visits the batches in `ids` in order until `visit` returns false. Starts with a batch at or before `at`, if
+    /// there is one.
     pub(super) fn visit(
         &mut self,
         mut ids: Range<BatchId>,
@@ -66,7 +67,7 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    /// The batches of `source`; `None` if its row has changed. Reports a damaged file.
+    /// Reads the batches of `source`; `None` if its row has changed. Reports the file if it is damaged.
     pub(super) fn confirmed(
         &mut self,
         source: &BatchSource,
@@ -107,7 +108,8 @@ impl Inspector<'_> {
         Ok(live.map(|(id, range)| judge(id, None, bytes.slice(range))).collect())
     }
 
-    /// `None` if the bytes cannot be read. Fails if that is no fault of the file.
+    /// Reads the bytes at `place`; `None` if they are unreadable. Returns an error if the failure is not caused by the
+    /// file.
     fn bytes_at(&mut self, place: ValuePlace) -> Result<Option<Bytes>, StorageFailure> {
         let mut read = || -> io::Result<Bytes> {
             let file = match self.open.take().filter(|(number, _)| *number == place.file) {
@@ -128,13 +130,13 @@ impl Inspector<'_> {
     }
 }
 
-/// The batches in the bytes of a block; `None` if the first bytes of one are damaged.
+/// The batches in the bytes of a block; `None` if a batch header is damaged.
 pub(super) fn checked_batches(block: &SealedBlock, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
     let is_unframed = block.max_timestamp == BatchFrame::UNKNOWN.max_timestamp;
     if is_unframed { block.batches(bytes) } else { block.framed_batches(bytes) }
 }
 
-/// True if `bytes` are the batch `id`, as far as they and what is `known` of it can tell.
+/// True if `bytes` are the intact batch `id`, as far as can be verified from the bytes and the `known` header fields.
 pub(super) fn is_sound_batch(id: BatchId, known: Option<BatchFrame>, bytes: &[u8]) -> bool {
     BatchFrame::of(id, bytes).is_some_and(|found| known.is_none_or(|known| known == found))
         && ottla_records::crc_matches(bytes)

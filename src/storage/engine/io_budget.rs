@@ -1,11 +1,12 @@
-//! How much of a disk is left beside its producers, and who gets it. Pure: time is an argument.
+//! Estimates how much disk bandwidth producers leave unused, and divides it among the I/O classes. Pure: time is an
+//! argument.
 //!
-//! Commits and consumers are never delayed. Background I/O has one rate limit, which falls while most commits take much
-//! longer than they recently could, and rises again when they do not. Classes take from it in the order of their
-//! priority. Commits can also be slow for other reasons, such as a busy CPU, so a latency that the limit does not lower
+//! Commits and consumers are never delayed. Background I/O shares one rate limit, which falls while most commits take
+//! much longer than the recent best latency, and rises again when they do not. The classes draw from it in priority
+//! order. Commits can also be slow for other reasons, such as a busy CPU, so a latency that throttling does not reduce
 //! is accepted.
 //!
-//! Invariants: without producers nothing is limited. Every class keeps a minimum rate.
+//! Invariants: without producers, nothing is throttled. Every class keeps a minimum rate.
 
 use std::time::Duration;
 
@@ -24,25 +25,26 @@ const EXPECTED_BYTES_PER_SECOND: f64 = 500.0 * MB;
 pub(super) const SLOW_DISK: Duration = Duration::from_micros(700);
 /// Producers count as active for this time after a commit.
 const ACTIVE_FOR: Duration = Duration::from_millis(500);
-/// Less I/O than this is not the cause of late commits.
+/// I/O below this rate is assumed not to cause late commits.
 const HARMLESS_RATE: f64 = 4.0 * MB;
 /// If the limit and the I/O stay below this rate for this time, the remaining latency is taken to have another cause.
 const FUTILE_LIMIT: f64 = 16.0 * MB;
 const FUTILE_AFTER: Duration = Duration::from_secs(3);
-/// That cause has ended when no interval has been late for this time, measured against the base latency.
+/// The other cause of latency is considered over once no interval has been late for this long, relative to the base
+/// latency.
 const RECOVERED_AFTER: Duration = Duration::from_secs(1);
-/// Beside faster producers, the minimum rates of the classes grow, and may themselves delay commits.
+/// Above this producer write rate, the minimum rates of the classes grow, and may themselves delay commits.
 const LIGHT_WRITE_RATE: f64 = 32.0 * MB;
-/// The limit rises slowly for this time after it was lowered, and ends above the highest rate.
+/// The limit rises slowly for this long after it was lowered, and is removed once it exceeds the maximum rate.
 const CAUTIOUS_FOR: Duration = Duration::from_secs(1);
 const LIMIT_MAX: f64 = 2000.0 * MB;
 /// An operation costs at least this many bytes, because volumes also limit the operations per second.
 const OPERATION_BYTES: u64 = 32 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Background operations are split into this size, so that commits do not queue behind them: 2 ms of a volume with
-/// 125 MB/s. It also stays in the processor's cache, and needs no huge page of the page cache.
+/// Background operations are split into slices of this size, so that commits do not queue behind them: 2 ms on a volume
+/// with 125 MB/s. A slice also fits in the CPU cache, and needs no huge page in the page cache.
 pub(super) const SLICE_BYTES: usize = 256 << 10;
-/// Producers wait for the disk if commits of this size follow each other without a gap.
+/// Producers are considered disk-bound if commits of this size follow each other without a gap.
 const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
 /// The priority of a read or a write, highest first.
@@ -50,7 +52,7 @@ const FULL_COMMIT_BYTES: u64 = 256 << 10;
 pub enum IoClass {
     /// In-sync replication, repairs and lookups. Like commits, they never wait.
     Immediate,
-    /// Fetches of consumers, and of replicas that are not in sync. They never wait, but leave less to the others.
+    /// Fetches by consumers and out-of-sync replicas. They never wait, but leave less bandwidth for the lower classes.
     Consumer,
     /// Work that frees space or must complete: rewriting files, compaction, erasure, uploads and moves.
     Reclaim,
@@ -61,13 +63,13 @@ pub enum IoClass {
 /// One value for each [`IoClass`].
 pub type PerClass<T> = [T; 4];
 
-/// What producers and consumers ask of a disk, averaged over about half a second.
+/// The load that producers and consumers put on a disk, averaged over about half a second.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct DiskLoad {
     /// Bytes per second.
     pub write_rate: f64,
     pub read_rate: f64,
-    /// The share of the time in which producers could have written more.
+    /// The fraction of time during which producers could have written more.
     pub backlog_share: f64,
 }
 
@@ -81,7 +83,7 @@ impl DiskLoad {
 struct Interval {
     commits: u32,
     late_commits: u32,
-    /// The sum of the commits' durations, with and without the time that their bytes may take.
+    /// The total duration of the commits, with and without the expected transfer time of their bytes.
     busy: Duration,
     latency: Duration,
     written: u64,
@@ -103,7 +105,7 @@ struct ThrottledPeriod {
 struct AcceptedLatency {
     latency: Duration,
     until: Instant,
-    /// For how long the intervals have been on time without it.
+    /// How long the intervals have been on time even without this tolerance.
     unneeded: Duration,
 }
 
@@ -111,7 +113,7 @@ struct AcceptedLatency {
 pub(super) struct IoBudget {
     interval: Interval,
     interval_begun: Instant,
-    /// Of the current period and of the one before.
+    /// The base latency of the current period and of the previous one.
     base: [Duration; 2],
     period_begun: Instant,
     last_commit: Option<Instant>,
@@ -125,8 +127,9 @@ pub(super) struct IoBudget {
     throttled: ThrottledPeriod,
     accepted: Option<AcceptedLatency>,
     next_turn: PerClass<Instant>,
-    /// While the upkeep frees space: the bytes that producers may still write before it counts as behind. It then gets
-    /// twice their rate, which is enough to rewrite files of which three quarters are dead.
+    /// Set while storage maintenance is freeing space: the bytes that producers may still write before maintenance is
+    /// considered to be lagging. It then gets twice the producers' rate, which is enough to rewrite files that are
+    /// three quarters dead.
     pub reclaim_patience: Option<u64>,
 }
 
@@ -173,7 +176,7 @@ impl IoBudget {
         let cost = bytes.max(OPERATION_BYTES);
         self.interval.used[class as usize] += cost;
         let Some(rate) = self.rate_of(class).filter(|_| self.has_producers(now)) else { return Duration::ZERO };
-        // Small operations cost no more than their bytes until producers have suffered from them.
+        // Small operations are charged only their actual size until they have slowed down producers.
         let cost = if self.limit.is_some() { cost } else { bytes };
         let turn = self.next_turn[class as usize].clamp(now, now + WAIT_MAX);
         self.next_turn[class as usize] = turn + Duration::from_secs_f64(cost as f64 / rate);
@@ -196,7 +199,7 @@ impl IoBudget {
     fn rate_of(&self, class: IoClass) -> Option<f64> {
         let above: f64 = self.used[IoClass::Consumer as usize..(class as usize).max(1)].iter().sum();
         let left = self.limit.map(|(limit, _)| limit - above);
-        // A steady stream disturbs producers less than bursts, also where the disk could take them.
+        // A steady stream disturbs producers less than bursts do, even if the disk could handle the bursts.
         let steady = (4.0 * self.load.write_rate).max(128.0 * MB);
         let behind_min = if self.reclaim_patience == Some(0) { 2.0 * self.load.write_rate } else { 0.0 };
         let reclaim_min = behind_min.max(self.load.write_rate / 8.0).max(HARMLESS_RATE);
@@ -218,7 +221,7 @@ impl IoBudget {
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
         let is_loaded =
             |fifths, bytes| ended.busy >= elapsed * fifths / 5 && ended.written >= u64::from(ended.commits) * bytes;
-        // On a slow disk, small commits are busy with the latency, and leave most of the bandwidth unused.
+        // On a slow disk, small commits spend their time on latency, and leave most of the bandwidth unused.
         let is_backlogged =
             is_loaded(4, FULL_COMMIT_BYTES) || (self.base_latency() < SLOW_DISK && is_loaded(3, FULL_COMMIT_BYTES / 4));
         let weight = 1.0 - (-2.0 * seconds).exp();
@@ -237,7 +240,8 @@ impl IoBudget {
         self.limit = self.next_limit(now, &ended, elapsed);
     }
 
-    /// Without this, one quick interval per minute would keep all classes at their minimum rates on a busy machine.
+    /// Accepts a persistent latency that throttling does not reduce. Without this, one fast interval per minute would
+    /// keep all classes at their minimum rates on a busy machine.
     fn accept_lasting_latency(&mut self, now: Instant, ended: &Interval, elapsed: Duration) {
         let is_light = self.load.write_rate < LIGHT_WRITE_RATE && self.load.backlog_share < 0.5;
         let base = self.base_latency();
@@ -258,7 +262,8 @@ impl IoBudget {
             self.throttled = period;
             return;
         }
-        // A small volume keeps the limit low although it works. The tolerance must not grow with every period there.
+        // On a small volume, the limit stays low even though throttling works. The tolerance must not grow with every
+        // period there.
         let is_futile = self.accepted.is_none() || 2 * period.late_commits > period.commits;
         if is_futile && period.used_bytes < FUTILE_LIMIT * period.elapsed.as_secs_f64() {
             let accept = |latency| AcceptedLatency { latency, until: now + BASE_PERIOD, unneeded: Duration::ZERO };
@@ -282,7 +287,7 @@ impl IoBudget {
     }
 }
 
-/// The time of a commit, without what its `bytes` may take.
+/// The duration of a commit, minus the expected transfer time of its `bytes`.
 pub(super) fn latency_of(bytes: u64, taken: Duration) -> Duration {
     taken.saturating_sub(Duration::from_secs_f64(bytes as f64 / EXPECTED_BYTES_PER_SECOND))
 }

@@ -1,4 +1,5 @@
-//! The age of a data directory's oldest unfinished I/O. A disk that hangs returns no error, so only this reveals it.
+//! Tracks the age of a data directory's oldest pending I/O. A hung disk returns no error, so this is the only way to
+//! detect it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,12 +12,12 @@ use ottla_base::env::Env;
 /// The reads, or the writes, that are in progress.
 pub(super) struct IoWatch {
     env: Env,
-    /// When each began, oldest first. There are no more than threads.
+    /// The start time of each operation, oldest first. There is at most one entry per thread.
     begun: Mutex<Vec<Instant>>,
     is_stalled: AtomicBool,
 }
 
-/// One operation. It ends when this is dropped.
+/// One pending operation, which ends when this guard is dropped.
 pub(super) struct PendingIo<'a> {
     watch: &'a IoWatch,
     begun: Instant,
@@ -42,7 +43,7 @@ impl IoWatch {
         self.begun.lock().first().map_or(Duration::ZERO, |begun| self.env.now().saturating_duration_since(*begun))
     }
 
-    /// The verdict of the watchdog.
+    /// True if the watchdog has declared these operations stalled.
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled.load(Ordering::Relaxed)
     }

@@ -1,6 +1,6 @@
-//! The blocks that fetches will need next, so that one search of the index serves several fetches. Pure.
+//! A cache of the blocks that fetches will need next, so that one index lookup serves several fetches. Pure.
 //!
-//! Invariant: every commit that does more than append clears it, because it may have moved or deleted any block.
+//! Invariant: every commit that does more than append clears the cache, because it may have moved or deleted any block.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,19 +9,19 @@ use super::batch_rows::BatchId;
 use super::blocks::SealedBlock;
 use super::plan::{BatchSource, ReadPlan};
 
-/// 4 MB, and enough for a thousand partitions that are read at once.
+/// The cache capacity: 4 MB, which is enough for a thousand partitions that are read concurrently.
 const BLOCKS_MAX: usize = 32 << 10;
 
 #[derive(Default)]
 pub(super) struct KnownBlocks {
-    /// How often it was cleared.
+    /// The number of times that the cache was cleared.
     pub generation: u64,
-    /// Whole blocks by their first batch, each with an id before which no further batch lies.
+    /// Fully live blocks, keyed by their first batch. Each has an ID up to which no further batch follows the block.
     blocks: BTreeMap<BatchId, (SealedBlock, BatchId)>,
 }
 
 impl KnownBlocks {
-    /// Keeps the blocks of a complete `plan` that was begun in `generation`.
+    /// Caches the blocks of a complete `plan` that was started in `generation`.
     pub(super) fn add(&mut self, generation: u64, plan: &ReadPlan) {
         if self.blocks.len() >= BLOCKS_MAX {
             self.blocks.clear();

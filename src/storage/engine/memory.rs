@@ -1,9 +1,11 @@
-//! A simulated disk under the real engine. It is slow, fills up, flips bits, and tears or loses what was not synced.
+//! A simulated disk for the real engine. It can be slow, fill up, flip bits, and tear or lose writes that were not
+//! synced.
 //!
-//! The disk keeps two states of its files: `durable` survives a power cut, and `visible` is what reads return. They
-//! differ by the list of changes not yet synced. RocksDB does not run on it: [`super::memory_rows`] stands in.
+//! The disk keeps two states of its files: `durable` survives a power failure, and `visible` is what reads return. They
+//! differ by the list of changes that are not yet synced. RocksDB does not run on this disk: [`super::memory_rows`]
+//! replaces it.
 //!
-//! Invariant: a process that ran before a power cut can do nothing to the disk after it.
+//! Invariant: a process that was started before a power failure cannot access the disk after it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,9 +20,9 @@ use super::memory_rows::{MemoryRows, RowMap};
 use crate::reserve::Space;
 use ottla_base::env::Env;
 
-/// The unit that a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
-/// How often a write that hangs looks whether the disk is back.
+/// How often a hung write checks whether the disk has recovered.
 const HUNG_PAUSE: Duration = Duration::from_millis(50);
 
 type Inode = u64;
@@ -29,7 +31,7 @@ type Inode = u64;
 enum DiskChange {
     Write(Inode, usize, Vec<u8>),
     Resize(Inode, usize),
-    /// Removes the first name and adds the second, at once.
+    /// Atomically removes the first name and adds the second.
     Name(Option<PathBuf>, Option<(PathBuf, Inode)>),
 }
 
@@ -46,7 +48,7 @@ struct DiskState {
     unsynced: Vec<DiskChange>,
     rows: RowMap,
     last_inode: Inode,
-    /// Open handles by file. A removed file keeps its bytes while it has one.
+    /// The number of open handles of each file. A removed file keeps its bytes while it has an open handle.
     handles: BTreeMap<Inode, usize>,
     power_cuts: u64,
     delay_max: Duration,
@@ -63,7 +65,8 @@ struct DiskState {
 #[derive(Clone, Default)]
 pub struct MemoryDisk(Arc<Mutex<DiskState>>);
 
-/// The faults of a simulated disk that [`MemoryDisk`] has no method for, because it is exported.
+/// Further fault injection for a simulated disk. These are not methods of [`MemoryDisk`], because that type is
+/// exported.
 pub struct DiskFaults<'a>(pub &'a MemoryDisk);
 
 /// The disk as one process sees it.
@@ -131,7 +134,7 @@ impl DiskState {
         self.space.or(self.capacity.map(|total_bytes| Space { total_bytes, usable_bytes: left(total_bytes) }))
     }
 
-    /// Drops the bytes of files that nothing can reach any more.
+    /// Drops the bytes of files that are no longer reachable.
     fn collect(&mut self) {
         let named = self.visible.names.values().chain(self.durable.names.values());
         let reached: std::collections::BTreeSet<Inode> = named.chain(self.handles.keys()).copied().collect();
@@ -145,7 +148,7 @@ impl MemoryDisk {
         MemoryDisk::default()
     }
 
-    /// From now on every write and every sync takes up to `delay`, drawn anew each time.
+    /// From now on, every write and every sync takes a random time of up to `delay`.
     pub fn set_delay_max(&self, delay: Duration) {
         self.0.lock().delay_max = delay;
     }
@@ -155,22 +158,24 @@ impl MemoryDisk {
         self.0.lock().broken = Some(reason.to_owned());
     }
 
-    /// Sets the free space that the disk reports; writes do not reduce it. At zero, writes find the disk full.
+    /// Sets the free space that the disk reports; writes do not reduce it. At zero, writes fail because the disk is
+    /// full.
     pub fn set_space(&self, space: Option<Space>) {
         self.0.lock().space = space;
     }
 
-    /// Limits the bytes of all files. A write that does not fit stores its first sectors and finds the disk full.
+    /// Limits the total size of all files. A write that does not fit stores its first sectors and then fails because
+    /// the disk is full.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.0.lock().capacity = bytes;
     }
 
-    /// From now on one read in `reads` returns a flipped bit; none if it is 0. The stored bytes stay right.
+    /// From now on, one in `reads` reads returns a flipped bit; 0 disables this. The stored bytes stay intact.
     pub fn flip_every(&self, reads: u64) {
         self.0.lock().flip_every = reads;
     }
 
-    /// Flips one stored bit, drawn from `seed`. Returns the file; `None` if the disk is empty.
+    /// Flips one stored bit, chosen by `seed`. Returns the affected file; `None` if the disk is empty.
     pub fn flip_stored(&self, seed: u64) -> Option<PathBuf> {
         DiskFaults(self).flip_among(seed, &|_| true)
     }
@@ -191,12 +196,13 @@ impl MemoryDisk {
             .collect()
     }
 
-    /// Power cut: of the changes not yet synced, the first `kept` survive.
+    /// Simulates a power failure: of the changes that are not yet synced, only the first `kept` survive.
     pub fn crash(&self, kept: usize) {
         self.cut_power(kept, || false);
     }
 
-    /// As [`MemoryDisk::crash`]; of the other changes, any sectors and any names survive, drawn from `seed`.
+    /// Like [`MemoryDisk::crash`], but a random subset of the sectors and names in the remaining changes also survives,
+    /// chosen by `seed`.
     pub fn tear(&self, kept: usize, mut seed: u64) {
         let share = draw(&mut seed) % 10;
         self.cut_power(kept, || draw(&mut seed) % 10 < share);
@@ -227,12 +233,12 @@ impl MemoryDisk {
         MemoryDisk(Arc::new(Mutex::new(state)))
     }
 
-    /// Changes that a crash now could lose.
+    /// The number of changes that a crash could lose right now.
     pub fn unsynced(&self) -> usize {
         self.0.lock().unsynced.len()
     }
 
-    /// The files and the rows of a process that starts now.
+    /// Mounts the disk for a newly started process, and returns its files and rows.
     pub(super) fn mount(&self) -> (MountedDisk, MemoryRows) {
         let state = self.0.lock();
         let mounted = MountedDisk { disk: self.clone(), power_cuts: state.power_cuts };
@@ -247,7 +253,7 @@ impl MemoryDisk {
         !self.0.lock().delay_max.is_zero()
     }
 
-    /// Waits as long as one write or one sync takes.
+    /// Waits for the simulated duration of one write or sync.
     pub(super) async fn pause(&self, env: &Env) {
         while DiskFaults(self).is_hung() {
             env.sleep(HUNG_PAUSE).await;
@@ -269,7 +275,7 @@ impl DiskFaults<'_> {
         self.0.0.lock().is_hung
     }
 
-    /// As [`MemoryDisk::flip_stored`], in one of the files that are `chosen`.
+    /// Like [`MemoryDisk::flip_stored`], but only in a file that `chosen` accepts.
     pub fn flip_among(&self, mut seed: u64, chosen: &dyn Fn(&Path) -> bool) -> Option<PathBuf> {
         let state = &mut *self.0.0.lock();
         let files = state.visible.names.iter().filter(|(path, _)| chosen(path));

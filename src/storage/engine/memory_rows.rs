@@ -1,4 +1,4 @@
-//! RocksDB's model for a simulated disk: rows in memory, of which a crash keeps those that were flushed.
+//! A model of RocksDB for the simulated disk: rows are kept in memory, and only flushed rows survive a crash.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,19 +1,19 @@
-//! One engine per data directory: ordered rows, atomic writes, one lane with group commit.
+//! The storage engine, one per data directory: ordered rows, atomic writes, and one write queue with group commit.
 //!
-//! Batches are written to the value log, with a row each. The upkeep later seals them: it sorts them by log into blocks
-//! with one row each, in files that die whole, or indexes them where they are if the disk is too busy for that. Readers
-//! do not notice where a batch is.
+//! Batches are written to the value log, each with its own row. Storage maintenance later seals them: it sorts them by
+//! log into blocks with one row each, in files that expire as a whole, or indexes them in place if the disk is too busy
+//! for that. The location of a batch is transparent to readers.
 //!
 //! The contract:
-//! * Writes are applied in the order of [`Engine::submit`], each of them whole or not at all, also after a crash.
+//! * Writes are applied in the order of [`Engine::submit`], each of them atomically, even across a crash.
 //! * `done` is called exactly once per write, in order, after the write is on stable storage (with `sync`), or with a
 //!   failure.
 //! * On a full disk a write blocks until there is space, and so do the writes queued behind it.
-//! * After any other failure the engine has *failed*: every later write is refused, nothing is retried (an fsync error
-//!   is final).
+//! * After any other failure the engine has *failed*: every later write is rejected, and nothing is retried (an fsync
+//!   error is final).
 //! * Reads see every write whose `done` was called; they may see later ones.
 //!
-//! [`Engine::wait_for_capacity`] bounds the lane's queue by backpressure: producers wait there before they queue
+//! [`Engine::wait_for_capacity`] bounds the write queue by backpressure: producers wait there before they queue
 //! anything.
 //!
 //! The writes of one commit are stored together in the value log, where they are called a *group*.
@@ -120,9 +120,9 @@ pub(crate) use salvaging::is_damage;
 pub use small_store::SmallStore;
 pub use write::{Op, StorageFailure, Write};
 
-/// How often a purge is looked at while it is awaited.
+/// The polling interval while waiting for a purge.
 const PURGE_POLL: Duration = Duration::from_millis(100);
-/// A purge that does not get on in so many looks is reported as stuck.
+/// A purge that makes no progress for this many polls is reported as stuck.
 const PURGE_POLLS_MAX: u32 = 1200;
 
 struct EngineState {
@@ -133,7 +133,7 @@ struct EngineState {
     has_threads: bool,
     maintenance: tokio::sync::Mutex<StorageMaintenance>,
     scrubber: Mutex<Scrubber>,
-    /// The figures that the upkeep counts.
+    /// The statistics that storage maintenance collects.
     figures: Mutex<StorageFigures>,
     unsorted_bytes: AtomicU64,
     log_keys: Arc<LogKeys>,
@@ -143,7 +143,7 @@ struct EngineState {
 #[derive(Clone)]
 pub struct Engine(Arc<EngineState>);
 
-/// Takes a snapshot of all `engines` at one instant, each into its folder: see `snapshot::link`.
+/// Takes a snapshot of all `engines` at a single point in time, each into its own directory: see `snapshot::link`.
 pub(crate) fn link_snapshot(engines: &[(&Engine, PathBuf)]) -> Result<Vec<FilePrefix>, StorageFailure> {
     if engines.iter().any(|(engine, _)| !engine.0.has_threads) {
         return Err(StorageFailure("an in-memory disk cannot be backed up".into()));
@@ -152,7 +152,7 @@ pub(crate) fn link_snapshot(engines: &[(&Engine, PathBuf)]) -> Result<Vec<FilePr
 }
 
 impl Engine {
-    /// Opens or creates the files in `directory` and starts its lane.
+    /// Opens or creates the files in `directory` and starts its write queue.
     pub fn open(env: &Env, directory: &Path, options: &EngineOptions) -> Result<Engine, StorageFailure> {
         let rows = Box::new(RocksRows::open(&directory.join("rows"))?);
         for folder in [VALUES_FOLDER, SEALED_FOLDER].map(|name| directory.join(name)).iter().filter(|f| !f.exists()) {
@@ -165,7 +165,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// The engine on a simulated disk: its lane is a task of `env`.
+    /// Opens the engine on a simulated disk. Its write queue runs as a task of `env`.
     pub fn on_disk(env: &Env, disk: &MemoryDisk, options: &EngineOptions) -> Result<Engine, StorageFailure> {
         let (files, rows) = disk.mount();
         let medium = Medium { disk: Arc::new(files), rows: Box::new(rows), folder: Path::new(""), has_threads: false };
@@ -176,7 +176,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// As [`Engine::on_disk`]; panics if what is on the disk is damaged.
+    /// Like [`Engine::on_disk`], but panics if the data on the disk is damaged.
     pub fn in_memory(env: &Env, disk: &MemoryDisk, options: &EngineOptions) -> Engine {
         Engine::on_disk(env, disk, options).expect("a simulated disk without damage")
     }
@@ -204,12 +204,12 @@ impl Engine {
         Ok(Engine(Arc::new(state)))
     }
 
-    /// The keys of the logs in this engine, which only keeps them: it never encrypts or decrypts.
+    /// The encryption keys of the logs in this engine. The engine only holds them: it never encrypts or decrypts.
     pub fn log_keys(&self) -> &Arc<LogKeys> {
         &self.0.log_keys
     }
 
-    /// Queues `write`. Refuses, without calling `done`, if the engine has failed or is closed.
+    /// Queues `write`. Returns an error, without calling `done`, if the engine has failed or is closed.
     pub fn submit(&self, write: Write) -> Result<(), StorageFailure> {
         self.0.write_queue.submit(write)
     }
@@ -219,7 +219,7 @@ impl Engine {
         self.0.write_queue.write(write).await
     }
 
-    /// Waits until the lane's queue is within its bound. Returns at once if the disk is full or stalled.
+    /// Waits until the write queue is within its limit. Returns immediately if the disk is full or stalled.
     pub async fn wait_for_capacity(&self) {
         self.0.write_queue.wait_for_capacity().await;
     }
@@ -264,13 +264,13 @@ impl Engine {
         self.0.write_queue.commit_times.read()
     }
 
-    /// Group commits so far.
+    /// The number of group commits so far.
     pub fn groups(&self) -> u64 {
         self.0.write_queue.commits()
     }
 
-    /// Closes the files, and frees the memory, that readers no longer need. Call it every second. Blocking. The
-    /// argument has no effect.
+    /// Closes the files and frees the memory that readers no longer need. Call it every second. Blocking. The argument
+    /// has no effect.
     pub fn fit_cache(&self, _allowed: &dyn Fn(usize) -> usize) {
         let Store { files, direct_reads, is_space_wanted, known_blocks, .. } = &*self.0.store;
         let is_short = [&files.scheduler().is_short_of_space, is_space_wanted].map(|it| it.load(Ordering::Relaxed));
@@ -306,7 +306,8 @@ impl Engine {
         }
     }
 
-    /// As [`Engine::scan`] for batches. Most of those whose timestamps are all below `since` are passed over unread.
+    /// Like [`Engine::scan`] for batches, but most batches whose timestamps are all below `since` are skipped without
+    /// being read.
     pub fn batches_since(
         &self,
         (from, to): (Key, Key),
@@ -317,9 +318,9 @@ impl Engine {
     }
 
     /// Visits batches in order, from the last one with `range.0 ≤ key ≤ at` (from `at` if there is none) to `range.1`.
-    /// Stops when `visit` returns false. After a batch at or behind `at` it may also stop where the next read had
-    /// better begin: before a block that does not fit into `bytes`, or after many or slow reads. Returns how many bytes
-    /// have been written since the first batch; for a sealed one, the largest number.
+    /// Stops when `visit` returns false. After a batch at or past `at`, it may also stop at a good starting point for
+    /// the next read: before a block that does not fit into `bytes`, or after many or slow reads. Returns the number of
+    /// bytes written since the first batch, or `u64::MAX` if that batch is sealed.
     pub fn batches_from_floor(
         &self,
         (from, to): (Key, Key),
@@ -341,8 +342,8 @@ impl Engine {
         is_whole(batch)
     }
 
-    /// Seals and reclaims what is due, off the async workers. Call it every second, and at once if it returns true. It
-    /// takes minutes if the disk is busy; a concurrent caller waits.
+    /// Runs the sealing and space reclamation that is due, outside the async worker threads. Call it every second, and
+    /// again immediately if it returns true. It can take minutes if the disk is busy; a concurrent caller waits.
     pub async fn keep_up(&self, rules: MaintenanceRules) -> Result<bool, StorageFailure> {
         if !self.0.has_threads {
             return self.run_maintenance(&rules).await;
@@ -372,8 +373,8 @@ impl Engine {
         outcome
     }
 
-    /// Runs the upkeep until nothing is due, and returns whether anything was. Blocking. It does nothing on a simulated
-    /// disk, whose lane may be a task of this thread.
+    /// Runs storage maintenance until no work is due, and returns whether there was any. Blocking. It does nothing on a
+    /// simulated disk, whose write queue may be a task on this thread.
     pub(crate) fn keep_up_blocking(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
         let mut has_worked = false;
         while self.0.has_threads && block_on(self.run_maintenance(rules))? {
@@ -382,15 +383,16 @@ impl Engine {
         Ok(has_worked)
     }
 
-    /// Gives the disk space of deleted batches back now, without waiting for [`Engine::keep_up`] to find it due. Live
-    /// batches in files of which a tenth is dead are rewritten, at most `bytes_max` bytes at a time. Blocking.
+    /// Reclaims the disk space of deleted batches now, without waiting for [`Engine::keep_up`] to schedule it. The live
+    /// batches of files that are at least one tenth dead are rewritten, at most `bytes_max` bytes at a time. Blocking.
     pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
         let rules = MaintenanceRules { room_bytes: bytes_max, is_short_of_space: true, ..MaintenanceRules::default() };
         self.keep_up_blocking(&rules).map(drop)
     }
 
-    /// Waits until no file holds the bytes of a batch of these topics, or of a deleted log, that has been deleted or
-    /// replaced by now. [`Engine::keep_up`] does the work. Fails if that is stuck. For one caller at a time.
+    /// Waits until the batches that have been deleted or replaced so far, in these topics or in any deleted log, are
+    /// physically removed from all files. [`Engine::keep_up`] does the work. Fails if that work is stuck. Must not be
+    /// called concurrently.
     pub async fn purge(&self, topics: BTreeSet<TopicId>) -> Result<(), StorageFailure> {
         self.write(Write::new()).await?;
         *self.0.maintenance.lock().await.purge() = Some(Purge::of(topics));
@@ -417,12 +419,12 @@ impl Engine {
         let index_bytes = store.rows.written_bytes();
         let unsealed_bytes = store.values.backlog().1;
         let counted = *self.0.figures.lock();
-        // A cut is work that the next run begins with.
+        // A range tombstone is pending work that the next run starts with.
         let is_running = counted.is_running || !store.range_tombstones.lock().is_empty();
         StorageFigures { appended_bytes, value_log_bytes, index_bytes, unsealed_bytes, is_running, ..counted }
     }
 
-    /// What differs between the counts of the engine and a full pass over its rows. Blocking.
+    /// Returns the differences between the engine's counters and a full scan of its rows. Blocking.
     pub fn audit(&self) -> Result<Vec<String>, StorageFailure> {
         let files = &self.0.store.files;
         let length_of = |file| files.disk.open(&files.path(file), OpenMode::Cached).and_then(|file| file.length()).ok();
@@ -430,16 +432,16 @@ impl Engine {
         Ok(wrong.into_iter().map(|(file, what)| format!("{}: {what}", files.path(file).display())).collect())
     }
 
-    /// Copies all completed writes to the folder `to`, while writes continue. Blocking.
+    /// Copies all completed writes to the directory `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
         let growing = link_snapshot(&[(self, to.to_owned())])?;
         growing.iter().try_for_each(FilePrefix::replace_by_copy).map_err(write::io_failed("backup"))
     }
 
-    /// Writes what is queued and stops the lane; with `wait`, blocks until all background work has stopped.
+    /// Commits the queued writes and stops the write queue. With `wait`, blocks until all background work has stopped.
     pub fn close(&self, wait: bool) {
         self.0.write_queue.close();
-        // The lane of a simulated disk is a task, perhaps on this thread, so it is not waited for.
+        // The write queue of a simulated disk is a task that may run on this thread, so it is not waited for.
         if wait && self.0.has_threads {
             self.0.write_queue.wait_for_end();
             drop(block_on(self.0.maintenance.lock()));
@@ -451,7 +453,7 @@ impl Engine {
 #[cfg(test)]
 pub(super) mod tests;
 
-/// The controls and figures of sorting and I/O scheduling. They are not methods of [`Engine`], because that is
+/// Controls and statistics for sorting and I/O scheduling. They are not methods of [`Engine`], because that type is
 /// exported.
 #[derive(Clone, Copy)]
 pub struct EngineLayout<'a>(pub &'a Engine);
@@ -467,7 +469,7 @@ pub struct LayoutFigures {
 }
 
 impl EngineLayout<'_> {
-    /// Waits until a value file has been closed that can be sealed at once, or a burst of writes has ended.
+    /// Waits until a value file that can be sealed immediately has been closed, or a burst of writes has ended.
     pub async fn sealing_due(self) {
         let EngineState { env, store, .. } = &*self.0.0;
         let left = || {
@@ -487,17 +489,17 @@ impl EngineLayout<'_> {
         self.0.0.store.tail_reads.add(log, bytes);
     }
 
-    /// True if sealing has missed the rows of storage format 4: packed ones, or the mark of an unsorted file.
+    /// True if sealing would have used the rows of storage format 4: packed rows, or the marker of an unsorted file.
     pub fn wants_packed_rows(self) -> bool {
         self.0.0.store.is_packing_wanted.load(Ordering::Relaxed)
     }
 
-    /// Lets later commits have the rows of storage format 4.
+    /// Allows later commits to use the rows of storage format 4.
     pub fn allow_packed_rows(self) {
         self.0.0.store.may_pack.store(true, Ordering::Relaxed);
     }
 
-    /// Acts as if sorting had just fallen behind. For simulated disks, which have no bandwidth to run out of.
+    /// Acts as if sorting had just fallen behind. Intended for simulated disks, which have no bandwidth limit.
     pub fn assume_saturated(self) {
         self.0.0.store.capacity.lock().note_behind(self.0.0.env.now(), Default::default());
     }

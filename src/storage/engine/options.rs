@@ -1,6 +1,6 @@
-//! The options of an engine, from the settings of the broker.
+//! The options of a storage engine, derived from the broker's settings.
 
-/// How an engine is set up.
+/// The configuration of a storage engine.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
     /// Whether every commit is synced before `done` is called (`ottla.sync.before.ack`).
@@ -10,7 +10,8 @@ pub struct EngineOptions {
     pub value_file_bytes_max: u64,
     /// Whether the value log is written, and files are scrubbed, with direct I/O (`ottla.direct.io`).
     pub direct: bool,
-    /// Overwrite dead value files, or else write zeros ahead of small writes (`ottla.log.preallocate`).
+    /// Whether to preallocate space, by reusing dead value files or else by writing zeros ahead of small writes
+    /// (`ottla.log.preallocate`).
     pub preallocate: bool,
     /// Has no effect: the kernel caches what is read.
     pub read_cache_bytes: usize,

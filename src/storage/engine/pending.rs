@@ -21,8 +21,8 @@ use super::values::NewValue;
 use super::write::{Op, Write};
 use crate::keys::{self, Family, Key};
 
-/// The buffer is applied at this many batch rows, or bytes of state rows. That bounds the stall for the lane or reader
-/// that applies it.
+/// The buffer is applied once it holds this many batch rows, or this many bytes of state rows. That bounds the stall
+/// for the writer or reader that applies it.
 const WAITING_BATCHES_MAX: usize = 1024;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
@@ -57,7 +57,7 @@ impl PendingRows {
         self.batches.len() >= WAITING_BATCHES_MAX || self.bytes >= WAITING_BYTES_MAX
     }
 
-    /// True if the buffer is worth applying while the lane is idle.
+    /// True if the buffer is worth applying while the write queue is idle.
     pub(super) fn is_worth_applying(&self) -> bool {
         self.batches.len() >= WAITING_BATCHES_MAX / 4
     }
@@ -140,8 +140,8 @@ pub(super) fn compose(position: Position, writes: &[Write]) -> (Vec<NewValue>, V
     (values, rows.finish(), batches)
 }
 
-/// The operations of a commit, without those whose state row a later one puts again. A partition that appends several
-/// times in one commit thus writes its state once.
+/// The operations of a commit, omitting state row puts that a later put overwrites. A partition that appends several
+/// times in one commit thus writes its state only once.
 fn latest(writes: &[Write]) -> impl Iterator<Item = &Op> {
     let ops = || writes.iter().flat_map(|write| &write.ops).enumerate();
     let mut last: HashMap<&Key, usize, RandomState> = HashMap::default();

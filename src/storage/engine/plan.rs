@@ -1,5 +1,5 @@
-//! Where the batches of a range lie: the rows of unsealed batches, merged with the blocks that no cut hides. Pure,
-//! except for the rows that it reads.
+//! Read planning: locates the batches of a range by merging the rows of unsealed batches with the blocks that no range
+//! tombstone hides. Pure, except for the rows that it reads.
 
 use std::ops::Range;
 
@@ -13,10 +13,10 @@ use super::write::StorageFailure;
 use crate::keys::Family;
 use ottla_base::ids::WallMillis;
 
-/// The most blocks in one plan.
+/// The maximum number of blocks in one plan.
 const BLOCKS_MAX: usize = 1024;
 
-/// One batch with a row of its own, or the part of a block that counts.
+/// One batch with its own row, or the live part of a block.
 #[derive(Clone, Debug)]
 pub(super) enum BatchSource {
     Batch(BatchId, BatchRow),
@@ -47,28 +47,29 @@ impl BatchSource {
     }
 }
 
-/// How much a plan covers.
+/// Limits on how much a plan covers.
 #[derive(Clone, Copy)]
 pub(super) struct PlanLimits {
-    /// Bytes of batches with rows of their own, and of blocks. The last of each goes beyond its limit.
+    /// The byte limits for batches with their own rows, and for blocks. The last item of each kind may exceed its
+    /// limit.
     pub row_bytes: u64,
     pub block_bytes: u64,
-    /// The plan ends before a smaller batch with a row of its own.
+    /// The plan ends before a batch that has its own row and is smaller than this.
     pub row_bytes_min: u64,
-    /// Bytes of further blocks, which are only a hint for reading ahead: batches between them may be missing.
+    /// Bytes of additional blocks that serve only as a read-ahead hint: batches between them may be missing.
     pub ahead_bytes: u64,
-    /// Batches and blocks whose timestamps are known to be all lower are left out.
+    /// Batches and blocks whose timestamps are known to be all below this are omitted.
     pub since: WallMillis,
 }
 
 impl PlanLimits {
-    /// About `bytes` of any batches.
+    /// Limits for about `bytes` of batches of any kind.
     pub(super) const fn of(bytes: u64) -> PlanLimits {
         PlanLimits { row_bytes: bytes, block_bytes: bytes, row_bytes_min: 0, ahead_bytes: 0, since: WallMillis::MIN }
     }
 }
 
-/// The first batches of a range, in order.
+/// The locations of the first batches of a range, in order.
 pub(super) struct ReadPlan {
     pub located: Vec<BatchSource>,
     /// Where the next plan begins.
@@ -91,7 +92,8 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
         true
     })?;
     let range_tombstones = if blocks.is_empty() { Vec::new() } else { stored_tombstones(view, &(ids.start..end))? };
-    // Rows of sealed batches may still have to be skipped one by one, so they are not searched for a mere read-ahead.
+    // The rows of sealed batches may still have to be skipped one by one, so batch rows are not scanned just for
+    // read-ahead.
     let ahead = if range_tombstones.is_empty() { first_beyond(&blocks, limits.block_bytes) } else { None };
     let mut located = Vec::new();
     let mut bytes = 0;
@@ -121,7 +123,7 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     Ok(ReadPlan { located, end })
 }
 
-/// As [`plan`], from the last batch in `ids` at or before `at`; from `at` if there is none.
+/// Like [`plan`], but starts from the last batch in `ids` at or before `at`, or from `at` if there is none.
 pub(super) fn plan_from_floor(
     view: &dyn RowView,
     ids: Range<BatchId>,
@@ -155,7 +157,7 @@ fn first_beyond(blocks: &[SealedBlock], bytes: u64) -> Option<BatchId> {
     None
 }
 
-/// Where all batches of a range lie, however many plans that takes.
+/// Locates all batches of a range, using as many plans as necessary.
 pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Vec<BatchSource>, StorageFailure> {
     let limits = PlanLimits::of(u64::MAX);
     let mut all = Vec::new();
@@ -167,7 +169,8 @@ pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<
     Ok(all)
 }
 
-/// A place from which a plan finds the last batch in `ids`, after few others; `None` if no batch can be in it.
+/// A start position from which a plan reaches the last batch in `ids` after only a few others; `None` if the range
+/// cannot contain a batch.
 pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Option<BatchId>, StorageFailure> {
     let mut found = None;
     while !ids.is_empty() {
@@ -182,12 +185,12 @@ pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Optio
         let searched = from..block.ids.end.min(ids.end);
         let range_tombstones = stored_tombstones(view, &(from..ids.end))?;
         let parts = outside(searched, &range_tombstones);
-        // A part may hold no batch, unless it has the first or the last of its block.
+        // A part may hold no batch, unless it contains the first or the last batch of its block.
         if parts.iter().any(|part| part.contains(&block.first) || part.contains(&block.last)) {
             return Ok(Some(from));
         }
         found = parts.first().map(|part| part.start).or(found);
-        // A cut may hide very many blocks, but only a row can lie under it.
+        // A range tombstone may hide very many blocks, but only a batch with its own row can be live under it.
         let hidden = range_tombstones.first().map_or(from, |tombstone| tombstone.start.clamp(ids.start, from));
         view.visit_last(Family::Batches, (key_of(hidden), key_of(from)), &mut |key, value| {
             row = BatchRow::decode(key, value).map(|(id, _)| id);

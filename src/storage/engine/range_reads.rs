@@ -1,7 +1,7 @@
-//! A fetch that returns ranges of files instead of bytes. Each range is verified now, unless it was verified recently
-//! and is still in the page cache. Blocks that [`super::direct_reads`] has read are returned as bytes.
+//! A fetch that returns file ranges instead of bytes. Each range is verified during the fetch, unless it was verified
+//! recently and is still in the page cache. Blocks that [`super::direct_reads`] has read are returned as bytes.
 //!
-//! Invariant: this never reports an error. It ends before anything that is damaged, small, encrypted or without
+//! Invariant: this read never reports an error. It stops before any data that is damaged, small, encrypted or without
 //! records, and leaves that to [`super::batch_reads`].
 
 use std::cell::RefCell;
@@ -30,9 +30,10 @@ use ottla_base::env::SenderThreads;
 use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
 
-/// Ranges that are smaller on average cost more to send from their files than to copy.
+/// If ranges are smaller than this on average, sending them from their files costs more than copying them.
 const RANGE_BYTES_MIN: u64 = 32 << 10;
-/// A range that has waited longer is read again if its verification may have been forgotten meanwhile.
+/// A range that has waited longer than this is read again if its verification may have been invalidated in the
+/// meantime.
 const FRESH_FOR: Duration = Duration::from_secs(1);
 
 thread_local! {
@@ -43,14 +44,14 @@ thread_local! {
 /// Verified batches, and where they can be sent from.
 pub type SummarizedRange = (BatchSummary, VerifiedBatches);
 
-/// Where verified batches are.
+/// The location of verified batches.
 pub enum VerifiedBatches {
     InFile(Arc<dyn VerifiedRange>),
-    /// In one of a few buffers of the data directory, so they need no other memory.
+    /// In one of the data directory's few pooled buffers, so the batches need no other memory.
     InBuffer(Bytes),
 }
 
-/// What to read of a log.
+/// A request to read a range of a log.
 pub(crate) struct RangeRead {
     pub log: LogNumber,
     pub offsets: Range<Offset>,
@@ -60,13 +61,14 @@ pub(crate) struct RangeRead {
     pub valid_for: Duration,
 }
 
-/// The weak reference keeps the file open, also after its deletion, until [`super::files`] revokes it.
+/// A verified range of a file. The weak reference keeps the file open, even after its deletion, until [`super::files`]
+/// revokes it.
 struct FileRange {
     file: Weak<CachedFile>,
     block: ValuePlace,
     at: u64,
     valid_until: Instant,
-    /// When the read found it, and the misses of its file until then.
+    /// The time when the read found this range, and the file's miss count at that time.
     found: (Instant, u64),
     is_revoked: Arc<AtomicBool>,
     watch: Arc<ReadWatch>,
@@ -96,7 +98,7 @@ impl RangeRead {
         let mut earlier: Vec<_> = find_earlier();
         if earlier.iter().any(Option::is_none) {
             reads::prefetch(&store.files, &places, count).ok()?;
-            // That may have reloaded pages of verified blocks.
+            // The prefetch may have reloaded pages of verified blocks.
             earlier = find_earlier();
         }
         let mut ranges: Vec<SummarizedRange> = Vec::with_capacity(count);
@@ -117,7 +119,8 @@ impl RangeRead {
         (2 * ranges.len() > count).then_some(ranges)
     }
 
-    /// The blocks from the first offset on, and how many of them the read takes. The others are read ahead.
+    /// Returns the blocks starting at the first offset, and how many of them belong to this read. The others are read
+    /// ahead.
     fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize)> {
         let planned = self.plan(store)?;
         let is_complete = planned.end == id_in(self.log, self.offsets.end as u64);
@@ -161,19 +164,19 @@ impl RangeRead {
         Some(plan)
     }
 
-    /// The verification of a block that is wanted whole, if it is still valid.
+    /// The earlier verification of a block that is requested in full, if it is still valid.
     fn earlier(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<BlockVerification> {
         let found = store.files.watch().verifications.lock().find(block.place)?;
-        // It must outlast the sending of the response.
+        // The verification must stay valid until the response has been sent.
         let is_valid = store.files.env().now() < found.at + self.valid_for.min(VALID_MAX) / 8 * 7;
         let is_wanted = block.is_whole()
             && found.summary.base_offset >= self.offsets.start
             && u64::from(block.place.length) <= self.bytes_max;
-        // All of its pages are looked up when it is sent.
+        // One page is enough here: all of the block's pages are checked when it is sent.
         (is_valid && is_wanted && file.has_middle_of(block.place)).then_some(found)
     }
 
-    /// Verifies the batches of a block that the read wants. Returns where they begin.
+    /// Verifies the requested batches of a block. Returns the position where they begin.
     fn verify(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<(u64, BlockVerification)> {
         let at = store.files.env().now();
         let found = SCRATCH.with_borrow_mut(|scratch| {
@@ -234,7 +237,7 @@ impl RangeRead {
         (crc == header.crc).then_some(summary)
     }
 
-    /// False for a batch that does not fit, or that may have no record from the first offset on.
+    /// False for a batch that does not fit, or that may have no record at or after the first offset.
     fn may_begin_with(&self, header: &BatchHeader) -> bool {
         let has_records = header.base_offset >= self.offsets.start
             || (header.next_offset() > self.offsets.start && !gaps::is_sparse(header));

@@ -1,11 +1,12 @@
-//! Cuts: ranges of batches that were deleted or overwritten, and in which blocks no longer count.
+//! Range tombstones: ranges of batches that were deleted or overwritten, and within which blocks are no longer live.
 //!
-//! The lane never reads a row. It deletes the rows of unsealed batches with a range tombstone, and stores a cut for the
-//! sealed ones; the upkeep removes the blocks under the cut later, and then the cut. A cut's row has the key 2, log
-//! u32, end offset i64, and its start as the value.
+//! The write queue never reads a row. It deletes the rows of unsealed batches with a RocksDB range deletion, and stores
+//! a range tombstone for the sealed ones. Storage maintenance later removes the blocks that the tombstone covers, and
+//! then the tombstone itself. A tombstone's row has the key 2, log u32, end offset i64, and its start as the value.
 //!
-//! Invariants: cuts do not overlap. The row of an unsealed batch lies outside every block, or under a cut. A cut stays
-//! while batches are being sealed, so it also applies to the blocks that were made from older rows meanwhile.
+//! Invariants: range tombstones do not overlap. The row of an unsealed batch is either outside every block, or covered
+//! by a range tombstone. A tombstone is kept while batches are being sealed, so it also applies to the blocks that were
+//! built from older rows in the meantime.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,10 +20,12 @@ use crate::keys::{Family, Key};
 use ottla_base::sabotage;
 
 pub(super) const TOMBSTONE_ROW: u8 = 2;
-/// A cut over several logs has a tag of its own, so that a search for the others can end with its log.
+/// A range tombstone that spans several logs has its own tag, so that a search for single-log tombstones can stop at
+/// the end of the log.
 const WIDE_TOMBSTONE_ROW: u8 = 6;
 
-/// The cuts as they will be once the lane has written all that it has taken: the start of each by its end.
+/// The range tombstones as they will be once the write queue has committed all writes that it has dequeued. Maps the
+/// end of each tombstone to its start.
 #[derive(Default)]
 pub(super) struct RangeTombstones(BTreeMap<BatchId, BatchId>);
 
@@ -40,7 +43,7 @@ impl RangeTombstones {
         self.0.iter().map(|(end, start)| *start..*end).collect()
     }
 
-    /// The rows of all cuts.
+    /// The rows of all range tombstones.
     pub(super) fn rows(&self) -> Vec<Op> {
         let mut ops = Vec::new();
         self.all().into_iter().for_each(|tombstone| RangeTombstones::default().put(tombstone, &mut ops));
@@ -51,7 +54,8 @@ impl RangeTombstones {
         self.0.is_empty()
     }
 
-    /// Turns the operations of a write into plain row changes, with those of the cuts that they make and remove.
+    /// Expands the operations of a write into plain row changes, including those for the range tombstones that they
+    /// create and remove.
     pub(super) fn expand(&mut self, ops: Vec<Op>) -> Vec<Op> {
         let mut plain = Vec::with_capacity(ops.len() + 2);
         let ids = |from: &Key, to: &Key| id_of(from.as_slice())..id_of(to.as_slice());
@@ -82,7 +86,7 @@ impl RangeTombstones {
         if ids.is_empty() {
             return;
         }
-        // Cuts that touch are joined, unless that is at the end of a log.
+        // Adjacent range tombstones are merged, unless they meet at a log boundary.
         let step = |id: BatchId| BatchId::from(id as u64 != 0);
         for tombstone in self.overlapping(&(ids.start - step(ids.start)..ids.end + step(ids.end))) {
             ids = ids.start.min(tombstone.start)..ids.end.max(tombstone.end);
@@ -98,7 +102,8 @@ impl RangeTombstones {
         }
     }
 
-    /// Deletes the rows in `ids`, except under cuts: rows there are newer than the blocks that replace the others.
+    /// Deletes the rows in `ids`, except where a range tombstone covers them: those rows are newer than the blocks that
+    /// replace the other rows.
     fn delete_rows(&self, ids: Range<BatchId>, ops: &mut Vec<Op>) {
         let range_tombstones = if sabotage::on(sabotage::SealedOverCut) { Vec::new() } else { self.overlapping(&ids) };
         ops.extend(outside(ids, &range_tombstones).into_iter().map(|ids| match ids.end - ids.start {
@@ -128,7 +133,7 @@ fn key_of_tombstone(tombstone: &Range<BatchId>) -> Key {
     )
 }
 
-/// The stored cuts that overlap `ids`, in order.
+/// The stored range tombstones that overlap `ids`, in order.
 pub(super) fn stored_tombstones(
     view: &dyn RowView,
     ids: &Range<BatchId>,

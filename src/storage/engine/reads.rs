@@ -1,7 +1,8 @@
-//! Reading many places at once, through the page cache.
+//! Reads many file locations at once through the page cache.
 //!
-//! The kernel reads ahead in long runs of one partition. Elsewhere the next bytes belong to another partition, so all
-//! places of a read, and of the next one, are requested together. The device then works on them in parallel.
+//! The kernel's read-ahead handles long runs of one partition. Elsewhere the following bytes belong to another
+//! partition, so all locations of a read, and of the next read, are requested together. The device then processes them
+//! in parallel.
 
 use std::io;
 use std::ops::Range;
@@ -14,12 +15,12 @@ use super::io_budget::IoClass;
 use super::value_format::ValuePlace;
 use super::volume::BLOCK;
 
-/// Places separated by at most this many bytes are one request to the device.
+/// Locations separated by at most this many bytes are combined into one request to the device.
 pub(super) const GAP_MAX: u64 = 32 << 10;
-/// A run of this size is left to the kernel's read-ahead, which goes beyond its end.
+/// A run of at least this size is left to the kernel's read-ahead, which continues past its end.
 const SEQUENTIAL_BYTES_MIN: u64 = 1 << 20;
 
-/// Prepares the read of the first `count` of `places`. The others are likely to be read next.
+/// Prefetches for a read of the first `count` of `places`. The others are likely to be read next.
 pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace], mut count: usize) -> io::Result<()> {
     let is_foreground = matches!(IoClass::of_thread(), IoClass::Immediate | IoClass::Consumer);
     let mut is_sequential = false;
@@ -45,7 +46,7 @@ pub(super) fn read(files: &DataFiles, places: &[ValuePlace]) -> io::Result<Vec<O
         };
         let mut bytes = vec![0; (range.end - range.start) as usize];
         file.read_exact(&mut bytes, range.start)?;
-        // A response must not keep much more memory than it has bytes.
+        // A response must not retain much more memory than its own size.
         let is_copied = 2 * run.iter().map(|place| place.length as usize).sum::<usize>() < bytes.len();
         let bytes = Bytes::from(bytes);
         found.extend(run.iter().map(|place| {
@@ -61,7 +62,8 @@ pub(super) fn is_near(last: &ValuePlace, next: &ValuePlace, gap: u64) -> bool {
     last.file == next.file && (last.end()..=last.end() + gap).contains(&next.at)
 }
 
-/// Splits `places` into neighbours that span at most `bytes_max`, unless they are one place.
+/// Splits `places` into runs of nearby locations. A run spans at most `bytes_max`, unless it consists of a single
+/// location.
 pub(super) fn runs(
     mut places: &[ValuePlace],
     gap: u64,

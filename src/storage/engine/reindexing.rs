@@ -1,7 +1,8 @@
-//! Restoring the rows of batches and blocks that a damaged index has lost, from the data files, and the catalog.
+//! Uses the data files to restore the batch and block rows that a damaged index has lost, and then restores the
+//! catalog.
 //!
-//! A sealed file has a table of its blocks, and a value file has the rows of its commits. Neither says which batches
-//! were deleted or replaced later.
+//! A sealed file contains a table of its blocks, and a value file contains the rows of its commits. Neither records
+//! which batches were deleted or replaced later.
 //!
 //! Invariant: a restored row never overlaps a surviving or a newer one. It may still be obsolete, so every log with
 //! restored rows must be compared with its chunks before it is read.
@@ -26,11 +27,11 @@ use super::value_format::{FileNumber, SEALED, folder_of};
 use super::write::{StorageFailure, Write, io_failed};
 use crate::keys::Family;
 
-/// Ranges of batches that do not overlap: the end of each by its start.
+/// Non-overlapping ranges of batches, as a map from start to end.
 #[derive(Default)]
 struct Coverage(BTreeMap<BatchId, BatchId>);
 
-/// What the rows say of each file.
+/// The usage of each file according to the rows.
 #[derive(Default)]
 struct FileUse {
     /// The live bytes of the blocks that have survived.
@@ -39,7 +40,7 @@ struct FileUse {
     /// The files that rows of unsealed batches point to.
     unsealed: BTreeSet<FileNumber>,
     rows: BTreeMap<FileNumber, FileRow>,
-    /// Only within the gaps.
+    /// The ranges that rows cover, tracked only within the gaps.
     covered: Coverage,
 }
 
@@ -78,7 +79,7 @@ impl FileUse {
     }
 }
 
-/// The write that restores the rows of the blocks and of the unsealed batches in these ranges, and then the catalog.
+/// Builds the write that restores the rows of the blocks and unsealed batches in these ranges, and then the catalog.
 /// Also returns the progress of sealing.
 pub(super) fn restore_rows(
     store: &Store,
@@ -120,8 +121,9 @@ pub(super) fn restore_rows(
     Ok((write, sealing))
 }
 
-/// Orders `files`, which are ascending, by age. Value files and sealed files are numbered separately, so only their
-/// modification times tell how the two sequences interleave. A wrong time cannot change the order within a sequence.
+/// Sorts `files`, which must be in ascending order, by age, newest first. Value files and sealed files are numbered
+/// separately, so only their modification times show how the two sequences interleave. A wrong time cannot change the
+/// order within a sequence.
 pub(super) fn newest_first(store: &Store, files: &[FileNumber]) -> Vec<FileNumber> {
     let mut aged = Vec::new();
     let mut latest = [Duration::MAX; 2];
@@ -140,7 +142,7 @@ fn within(ids: &Range<BatchId>, gaps: &[Range<BatchId>]) -> Vec<Range<BatchId>> 
     gaps.iter().map(|gap| gap.start.max(ids.start)..gap.end.min(ids.end)).filter(|part| !part.is_empty()).collect()
 }
 
-/// The blocks that were ever written to a file, the newest first. Each batch of a value file counts as one.
+/// All blocks that were ever written to a file, newest first. Each batch of a value file is treated as one block.
 fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
     let files = &store.files;
     let mut blocks = Vec::new();
@@ -170,7 +172,7 @@ fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
     blocks
 }
 
-/// Gives every file that holds blocks, and every sealed file, the counts and ranges that its blocks imply.
+/// Recomputes the counters and ranges of every file that holds blocks, and of every sealed file, from its blocks.
 fn restore_catalog(
     store: &Store,
     mut found: FileUse,
@@ -207,7 +209,8 @@ fn restore_catalog(
             row.note_deletion(store.files.env().wall_ms());
         }
         blocks.sort_by_key(|block| block.ids.start);
-        // The ranges are made of the first and the last batch of each log, which a partial block also holds.
+        // The ranges are built from the first and the last batch of each log, and a partial block still lists its
+        // deleted batches there.
         blocks.iter_mut().for_each(|block| (block.first, block.last) = (block.ids.start, block.ids.end - 1));
         write.ops.extend([row.put(file), catalog::put_ranges(file, &blocks)]);
     }

@@ -62,7 +62,7 @@ pub(super) fn small_tables(cache: &Cache) -> BlockBasedOptions {
 }
 
 fn options_of(family: Family, cache: &Cache) -> Result<Options, StorageFailure> {
-    // Otherwise the end of a snapshot has the tables of the lowest level written again, for nothing.
+    // Otherwise, releasing a snapshot makes RocksDB needlessly rewrite the tables of the bottommost level.
     let unmarked = format!("bottommost_file_compaction_delay={}", u32::MAX);
     let mut options = Options::default().get_options_from_string(unmarked).map_err(failed("options"))?;
     options.set_write_buffer_size(MEMTABLE_BYTES);
@@ -80,7 +80,7 @@ fn options_of(family: Family, cache: &Cache) -> Result<Options, StorageFailure> 
     options.set_level_zero_file_num_compaction_trigger(L0_FILES);
     options.set_level_zero_slowdown_writes_trigger(4 * L0_FILES);
     options.set_level_zero_stop_writes_trigger(6 * L0_FILES);
-    // For the same reason level 1 is small, and so is the step from each level to the next.
+    // For the same reason, level 1 is small, and so is the size multiplier between levels.
     options.set_max_bytes_for_level_base(16 << 20);
     options.set_max_bytes_for_level_multiplier(4.0);
     Ok(options)
@@ -146,12 +146,13 @@ impl RocksRows {
         })
     }
 
-    /// Remembers an error that means damage, or a failing disk.
+    /// Records an error that indicates damage or a failing disk.
     fn checked<T>(&self, outcome: Result<T, rocksdb::Error>) -> Result<T, rocksdb::Error> {
         outcome.inspect_err(|error| disk_trouble(error.to_string()).into_iter().for_each(|why| self.report(why)))
     }
 
-    /// After such an error in a flush or a compaction, RocksDB rejects all writes until it is opened again.
+    /// Records a write error that indicates damage or a failing disk. After such an error in a flush or a compaction,
+    /// RocksDB rejects all writes until it is reopened.
     fn checked_write(&self, outcome: Result<(), rocksdb::Error>) -> Result<(), rocksdb::Error> {
         if let Some(reason) = outcome.as_ref().err().and_then(|error| disk_trouble(error.to_string())) {
             self.is_stopped.store(true, Ordering::Relaxed);
@@ -281,8 +282,8 @@ impl RowView for RocksView<'_> {
 
     fn visit_last(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
         let mut rows = self.iterator(family, range)?;
-        // A backward seek ignores the lower bound while it skips range deletions: in an empty range, it would pass
-        // those of all earlier logs. Only batch rows are deleted by range before they are sought.
+        // A backward seek ignores the lower bound while it skips range deletions: in an empty range, it would step over
+        // those of all earlier logs. Only batch rows are deleted by range before such a seek.
         let may_have_rows = family != Family::Batches || {
             rows.seek_to_first();
             rows.valid()
@@ -338,7 +339,7 @@ pub(super) fn open_read_only(folder: &Path, options: &Options) -> Result<DB, Sto
 }
 
 /// Checks the files that `db` uses. A flush or a compaction writes its table under the final name, so an incomplete
-/// table that the manifest does not list is in progress or was interrupted. The next start deletes it.
+/// table that the manifest does not list is still being written or was interrupted. The next startup deletes it.
 pub(super) fn examine_in_use(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
     let live = db.live_files().map_err(failed("list tables"))?;
     let is_used = |file: &Path| {
@@ -348,8 +349,8 @@ pub(super) fn examine_in_use(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
     Ok(found.into_iter().filter(|it| is_used(&it.file)).collect())
 }
 
-/// Checks the files of a RocksDB as a new process would read them. The open one has parts of each table in memory, and
-/// would not notice that they are damaged on disk.
+/// Checks the files of a RocksDB as a new process would read them. The open instance has parts of each table in memory,
+/// and would not notice that they are damaged on disk.
 fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
     const STEP_BYTES: usize = 256 << 10;
     if let Some(finding) = examine_in_use(open).ok()?.into_iter().find(|it| it.severity == Severity::Damage) {
@@ -377,7 +378,7 @@ fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
     None
 }
 
-/// The text of an error of RocksDB, if it means wrong bytes or a failing disk.
+/// Returns the text of a RocksDB error if it indicates corruption or a failing disk.
 fn disk_trouble(reason: String) -> Option<String> {
     (reason.contains("Corruption:") || reason.contains(IO_ERROR)).then_some(reason)
 }

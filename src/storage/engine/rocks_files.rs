@@ -1,8 +1,8 @@
-//! Checks of the parts of RocksDB's files that RocksDB does not verify when it opens them.
+//! Checks the parts of RocksDB's files that RocksDB does not verify when it opens them.
 //!
 //! RocksDB verifies the blocks of an SST file on every read. It does not report damaged records at the end of a log (a
-//! write-ahead log or a manifest), which it takes for a torn write. It also ignores the padding and the checksum type
-//! in an SST footer. Invariants: nothing is written; formats as in RocksDB's `log_format.h` and `format.cc`.
+//! write-ahead log or a manifest), which it treats as a torn write. It also ignores the padding and the checksum type
+//! in an SST footer. Invariants: nothing is written; the formats follow RocksDB's `log_format.h` and `format.cc`.
 
 use std::fs;
 use std::io;
@@ -19,7 +19,7 @@ const HEADER_BYTES: usize = 7;
 const RECYCLED_HEADER_BYTES: usize = 11;
 /// Record types 5 to 8, 11 and 131 belong to recycled logs.
 const RECYCLED: [u8; 6] = [5, 6, 7, 8, 11, 131];
-/// Types of records that are whole, or the first piece of one.
+/// The record types of a complete record, or of the first fragment of one.
 const BEGINNINGS: [u8; 4] = [1, 2, 5, 6];
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
@@ -48,7 +48,7 @@ pub(super) fn examine(folder: &Path) -> io::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Refuses a RocksDB that would hang when opened: its log reader loops on a damaged record that has the type of a
+/// Rejects a RocksDB that would hang when opened: its log reader loops on a damaged record that has the type of a
 /// recycled log. Unreadable files are left for RocksDB to report.
 pub(super) fn check_openable(folder: &Path) -> Result<(), StorageFailure> {
     let logs = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -131,7 +131,7 @@ fn header_bytes(kind: u8) -> usize {
     if RECYCLED.contains(&kind) { RECYCLED_HEADER_BYTES } else { HEADER_BYTES }
 }
 
-/// True if the checksum of a whole record is right. It covers everything from the type on.
+/// True if the checksum of a complete record is valid. The checksum covers the type byte and everything after it.
 fn is_sound(record: &[u8]) -> bool {
     let stored = u32::from_le_bytes([record[0], record[1], record[2], record[3]]);
     let unmasked = stored.wrapping_sub(MASK_DELTA).rotate_left(15);
@@ -149,8 +149,8 @@ fn is_torn(rest: &[u8], is_last_block: bool) -> bool {
     ends_early && !was_whole(rest, length)
 }
 
-/// True if the record at `at` is the last of the log and contains a sector of zeros. A power cut leaves that behind
-/// when the sectors of a write reach the disk out of order.
+/// True if the record at `at` is the last of the log and contains a sector of zeros. A power failure causes that when
+/// the sectors of a write reach the disk out of order.
 fn is_partly_written(bytes: &[u8], at: usize) -> bool {
     let mut has_hole = false;
     let mut next = at;
@@ -190,7 +190,8 @@ fn was_whole(rest: &[u8], length: usize) -> bool {
     of_another_length || (0..=u8::MAX).any(of_another_type)
 }
 
-/// What is wrong with the footer of a table: checksum kind, two block handles as varints, zeros, version, magic.
+/// Checks the footer of a table, and describes any defect. The footer holds the checksum type, two block handles as
+/// varints, zeros, the version and the magic number.
 fn footer(path: &Path) -> io::Result<Option<&'static str>> {
     let file = fs::File::open(path)?;
     let mut footer = [0; FOOTER_BYTES];

@@ -1,6 +1,6 @@
-//! The row changes that a group of the value log carries (`docs/internals/formats.md`).
+//! The encoding of the row changes that a group of the value log carries (`docs/internals/formats.md`).
 //!
-//! The encoding is the engine's own: RocksDB never sees these bytes, so no release of it can make them unreadable.
+//! The encoding is the engine's own: RocksDB never sees these bytes, so no RocksDB release can make them unreadable.
 //! Invariants: pure; reading never panics.
 
 use crate::keys::Family;

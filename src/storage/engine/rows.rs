@@ -1,7 +1,7 @@
-//! The ordered store that holds the engine's rows: RocksDB, or its model on a simulated disk.
+//! The ordered store that holds the engine's rows: RocksDB, or a model of it on a simulated disk.
 //!
-//! Invariants: changes are applied in order, each list whole or not at all. A crash loses any suffix of the lists that
-//! were applied since the last flush; the value log has them.
+//! Invariants: changes are applied in order, and each list of changes is atomic. A crash may lose any suffix of the
+//! lists that were applied since the last flush; the value log still contains them.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use super::row_changes::RowChange;
 use super::write::StorageFailure;
 use crate::keys::{Family, Key};
 
-/// A visitor that gets a row's key and value, and returns whether to go on.
+/// A visitor that receives a row's key and value, and returns whether to continue.
 pub(super) type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
 
 /// A function that passes row changes to its argument, in order.
@@ -19,29 +19,30 @@ pub(super) type ChangeList<'a> = dyn FnMut(&mut dyn FnMut(RowChange<'_>)) + 'a;
 /// The rows of one data directory.
 pub(super) trait RowStore: Send + Sync {
     fn apply(&self, list: &mut ChangeList<'_>) -> Result<(), Failure>;
-    /// The rows as they are now. Later changes do not show in it.
+    /// A snapshot of the current rows. Later changes are not visible in it.
     fn view(&self) -> Box<dyn RowView + '_>;
-    /// Makes the rows of all families durable, together.
+    /// Atomically makes the rows of all families durable.
     fn flush(&self, wait: bool) -> Result<(), Failure>;
     /// Removes the deleted batch rows in a range from the disk.
     fn purge(&self, range: (Key, Key));
-    /// Copies the rows to the folder `to`.
+    /// Copies the rows to the directory `to`.
     fn checkpoint(&self, to: &Path) -> Result<(), StorageFailure>;
     /// Bytes that flushes and compactions have written.
     fn written_bytes(&self) -> u64;
     /// Fails if a disk quota leaves no space for a flush.
     fn check_quota(&self) -> Result<(), Failure>;
-    /// Reads every stored byte, and calls `pace` with their number until it returns false. See [`RowStore::damage`].
+    /// Reads every stored byte, passing the number of bytes read to `pace`, and stops if that returns false. See
+    /// [`RowStore::damage`].
     fn scrub(&self, _pace: &dyn Fn(u64) -> bool) {}
-    /// True if an error has ended all writes, and with them the reads that need the newest rows.
+    /// True if an error has stopped all writes, and therefore also the reads that need the newest rows.
     fn is_stopped(&self) -> bool {
         false
     }
-    /// How many calls have returned an I/O error of the disk.
+    /// The number of calls that have returned a disk I/O error.
     fn io_errors(&self) -> u64 {
         0
     }
-    /// The first error that showed stored bytes to be wrong.
+    /// The first error that indicated corruption of stored bytes.
     fn damage(&self) -> Option<String> {
         None
     }
@@ -49,7 +50,7 @@ pub(super) trait RowStore: Send + Sync {
     fn stop(&self);
 }
 
-/// Rows at one moment.
+/// A point-in-time view of the rows.
 pub(super) trait RowView {
     /// Visits rows `from ≤ key < to` in order.
     fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure>;
@@ -69,7 +70,7 @@ pub(super) trait RowView {
     fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure>;
 }
 
-/// Visits decoded rows in order, until `visit` returns false. A row that `decode` refuses is an error.
+/// Visits decoded rows in order, until `visit` returns false. A row that `decode` rejects is an error.
 pub(super) fn visit_decoded<T>(
     view: &dyn RowView,
     (family, range): (Family, (Key, Key)),

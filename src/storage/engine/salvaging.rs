@@ -1,4 +1,5 @@
-//! Salvaging a damaged index: the rows that can be read are copied into a new one, and the others are listed.
+//! Salvages a damaged index: the readable rows are copied into a new index, and the unreadable key ranges are listed as
+//! gaps.
 //!
 //! Invariant: every row is copied, or its key lies in a listed gap. A gap may also hold keys that never existed.
 
@@ -13,13 +14,13 @@ use super::write::{CORRUPT, Op, StorageFailure, io_failed};
 use crate::index_loss::{KEY_END, KeyGap, key_at, place_of_key};
 use crate::keys::{self, Family};
 
-/// Rows that are written at once.
+/// The number of rows that are written in one step.
 const STEP_ROWS: usize = 4096;
-/// More than the commits that a running broker leaves unflushed.
+/// An upper bound on the bytes of commits that a running broker leaves unflushed.
 const UNFLUSHED_BYTES_MAX: u64 = 1 << 30;
 
-/// Copies the rows of the folder `records` into a new index at `to`, and adds the `known` ones. Returns the gaps.
-/// `is_flushed`: the view has every commit of the value log.
+/// Copies the rows of the directory `records` into a new index at `to`, and adds the `known` ones. Returns the gaps.
+/// `is_flushed` means that the view contains every commit of the value log.
 pub(super) fn copy_rows(
     view: &dyn RowView,
     (records, to): (&Path, &Path),
@@ -64,7 +65,7 @@ fn copy_family(view: &dyn RowView, family: Family, rows: &dyn RowStore) -> Resul
             Ok(()) if read.len() < STEP_ROWS => break,
             Ok(()) => {}
             Err(failure) if !is_damage(&failure) => return Err(failure),
-            // The error may be that of a later row: it counts only if it is the first thing that a scan meets.
+            // The error may belong to a later row, so it is a gap only if it occurs at the very start of a scan.
             Err(_) if !read.is_empty() => {}
             Err(_) => {
                 let from = next;
@@ -76,7 +77,8 @@ fn copy_family(view: &dyn RowView, family: Family, rows: &dyn RowStore) -> Resul
     Ok(gaps)
 }
 
-/// A place after `failing` from which rows can be read again. It is the first if the damage is in one piece.
+/// Finds a key position after `failing` from which rows can be read again. It is the first such position if the damage
+/// is contiguous.
 fn first_readable(view: &dyn RowView, family: Family, mut failing: u128) -> u128 {
     let mut readable = KEY_END;
     while failing + 1 < readable {
@@ -89,8 +91,8 @@ fn first_readable(view: &dyn RowView, family: Family, mut failing: u128) -> u128
     readable
 }
 
-/// A position that is at least `bytes` before the end of the value log, or as far back as no file is missing. To replay
-/// commits that the rows have already changes nothing.
+/// A position at least `bytes` before the end of the value log, or as far back as possible without a missing file.
+/// Replaying commits that the rows already contain changes nothing.
 fn replay_start(records: &Path, bytes: u64) -> Result<Position, StorageFailure> {
     let folder = records.join(VALUES_FOLDER);
     let failed = io_failed("value log");
@@ -107,8 +109,8 @@ fn replay_start(records: &Path, bytes: u64) -> Result<Position, StorageFailure> 
     Ok(Position { file, at: 0 })
 }
 
-/// True if an error of the engine means that stored bytes are wrong or missing, and not that the disk refuses access.
+/// True if an engine error means that stored bytes are corrupt or missing, rather than that the disk denies access.
 pub(crate) fn is_damage(failure: &StorageFailure) -> bool {
-    // RocksDB and the operating system supply the other two.
+    // The last two strings come from RocksDB and the operating system.
     [CORRUPT, "Corruption:", "No such file or directory"].iter().any(|sign| failure.0.contains(sign))
 }

@@ -26,22 +26,22 @@ pub(super) struct IoScheduler {
     may_block: bool,
     /// The disk is nearly full, so work that frees space does not wait.
     pub is_short_of_space: AtomicBool,
-    /// With the time that each class has waited.
+    /// The I/O budget, and the total time that each class has waited.
     state: Mutex<(IoBudget, PerClass<Duration>)>,
 }
 
-/// A file whose writes are scheduled. Each has at most [`SLICE_BYTES`].
+/// A file whose writes go through the scheduler. Each write has at most [`SLICE_BYTES`].
 pub(super) struct ScheduledFile {
     pub file: Arc<dyn DiskFile>,
     pub scheduler: Arc<IoScheduler>,
     pub class: IoClass,
 }
 
-/// Restores the class of a thread, also after a panic.
+/// Restores a thread's previous I/O class, even after a panic.
 struct OuterClass(IoClass);
 
 impl IoClass {
-    /// Runs blocking `work`, whose reads of batches from the disk have this class.
+    /// Runs blocking `work`, and assigns this class to the batch reads that it makes from disk.
     pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
         let _outer = OuterClass(CLASS.replace(self));
         work()
@@ -91,8 +91,8 @@ impl IoScheduler {
         self.state.lock().1
     }
 
-    /// Transfers `length` bytes, in one part or several. `transfer` returns the bytes of its part, fewer at the end of
-    /// the file. Blocking.
+    /// Transfers `length` bytes in one or more parts. `transfer` returns the number of bytes that it transferred for
+    /// its part, which is smaller at the end of the file. Blocking.
     pub(super) fn transfer(
         &self,
         class: IoClass,

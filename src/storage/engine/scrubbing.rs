@@ -1,9 +1,9 @@
-//! The scrubber: it reads every byte of a data directory at a limited rate, and reports the files that are damaged.
+//! The scrubber, which reads every byte of a data directory at a limited rate, and reports damaged files.
 //!
-//! A pass checks the index, looks for missing files, and then reads one file after the other from start to end, past
-//! every cache. It applies the checksums that `ottla verify` applies.
+//! A pass checks the index, looks for missing files, and then reads each file from start to end, bypassing every cache.
+//! It verifies the same checksums as `ottla verify`.
 //!
-//! Invariant: it changes nothing. A file that the upkeep deletes meanwhile is not reported.
+//! Invariant: the scrubber changes nothing. A file that storage maintenance deletes during the pass is not reported.
 
 use std::io;
 use std::sync::Arc;
@@ -35,17 +35,17 @@ use ottla_base::sabotage::{self, RepairSabotage};
 const BUSY_DIVISOR: f64 = 4.0;
 /// A long pass looks for missing files again after this many files.
 const FILES_PER_CENSUS: usize = 8;
-/// A long pass checks the index again after this time, but spends at most one part in this many on it.
+/// A long pass checks the index again after this interval, but spends at most `1 / INDEX_SHARE` of its time on it.
 const INDEX_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 const INDEX_SHARE: u32 = 10;
-/// Unsealed rows that are read between two pauses, and the bytes that each counts as.
+/// The number of unsealed rows that are read between two pauses, and the bytes that are charged for each row.
 const STEP_ROWS: usize = 8192;
 const ROW_BYTES: u64 = 48;
 
 /// The progress of the scrubber in one data directory.
 #[derive(Default)]
 pub(super) struct Scrubber {
-    /// The files that are left in this pass, the next one last.
+    /// The files that remain in this pass, in reverse order.
     files: Vec<FileNumber>,
     index_due: Option<Instant>,
 }
@@ -56,7 +56,7 @@ pub(super) struct ScrubPace {
     pub store: Arc<Store>,
     /// `None` on a simulated disk, where nothing may block.
     pub bytes_per_second: Option<u64>,
-    /// The bytes that were read, and the clients' use of the disk at the last pause.
+    /// The bytes read so far, and the counter of client disk activity at the last pause.
     pub progress: Mutex<(u64, u64)>,
 }
 
@@ -70,7 +70,7 @@ impl Scrubber {
                 self.check_index(pace);
                 self.files = value_files(pace)?;
                 self.files.extend(cataloged_files(store)?.into_iter().filter(|file| file & SEALED != 0).rev());
-                // On a large disk a pass takes longer than a node runs, so each begins elsewhere.
+                // On a large disk a pass can take longer than a node's uptime, so each pass starts at a random file.
                 let first = store.files.env().random_below(self.files.len().max(1) as u64);
                 self.files.rotate_left(first as usize);
             }
@@ -96,7 +96,7 @@ impl Scrubber {
 }
 
 impl ScrubPace {
-    /// Waits as long as `bytes` take. Fails once the engine is closed.
+    /// Waits for the time that `bytes` take at the scrub rate. Fails once the engine is closed.
     fn wait(&self, bytes: u64) -> io::Result<()> {
         let used = self.store.used_by_clients();
         let (read, before) = *self.progress.lock();
@@ -115,7 +115,8 @@ fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
     let last = values.end().file;
     let listed = value_format::list(&*files.disk, &folder_of(files.folder(), 0), VALUES);
     let mut listed = listed.map_err(io_failed("cannot list the data files (value log)"))?;
-    // A row that is read after the listing points to a file that the upkeep had not deleted then.
+    // A row that is read after the listing points to a file that maintenance had not deleted at the time of the
+    // listing.
     let is_missing = |file: FileNumber| file <= last && listed.binary_search(&file).is_err();
     if last > 0 && is_missing(last) && values.end().file == last {
         report(&pace.store, last, "the file is missing");
@@ -164,7 +165,7 @@ fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFa
     let wrong = match examine(pace, number) {
         Ok(wrong) => wrong,
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Some("the file is too short".into()),
-        // An error of the disk was reported by the read.
+        // The read has already reported any disk error.
         Err(error) if error.kind() == io::ErrorKind::NotFound || files.damage().contains(number) => None,
         Err(error) => return Err(io_failed("scrub")(error)),
     };
@@ -176,7 +177,7 @@ fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFa
     Ok(())
 }
 
-/// The first thing that is wrong with a file.
+/// Checks a file and describes the first defect, if any.
 fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<String>> {
     let Store { files, values, .. } = &*pace.store;
     let end = values.end();
@@ -192,7 +193,7 @@ fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<Strin
         let findings = StoredFile::over(Arc::new(file), files.path(number), number)?.walk(0, false, &mut |_, _| Ok(()));
         return Ok(findings?.first().map(|it| format!("at byte {}: {}", it.at.unwrap_or(0), it.what)));
     }
-    // Sealing copies a damaged batch as it is, so the checksum of its block may be right.
+    // Sealing copies a damaged batch unchanged, so the checksum of its block may still be valid.
     let is_sound = |block: &SealedBlock, bytes: &[u8]| {
         let batches = checked_batches(block, bytes);
         batches.is_some_and(|batches| batches.into_iter().all(|(id, range)| is_sound_batch(id, None, &bytes[range])))

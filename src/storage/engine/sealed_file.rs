@@ -1,8 +1,8 @@
 //! The format of a sealed file (`docs/internals/formats.md`): a header, blocks sorted by log, a table of the blocks,
-//! zeros, and a trailer that ends a disk block.
+//! zero padding, and a trailer that ends on a disk block boundary.
 //!
-//! Invariants: a sealed file is written once, from its first byte to its last. Readers find its blocks by their rows;
-//! the table lets the file be checked and moved without them.
+//! Invariants: a sealed file is written once, sequentially. Readers find its blocks through their index rows; the table
+//! allows the file to be checked and moved without those rows.
 
 use std::io;
 use std::sync::Arc;
@@ -22,10 +22,11 @@ use ottla_records::checksum::{self, continued_over_batch};
 
 /// `OSF1`: the first and the last bytes of a sealed file.
 const MAGIC: u32 = 0x4f53_4631;
-/// Log, first and last base offset, largest timestamp, position, length, key id, checksum of the batches' first bytes,
-/// checksum of the bytes.
+/// A table entry: log, first and last base offset, largest timestamp, position, length, key ID, checksum of the
+/// batches' leading header bytes, checksum of the block's bytes.
 const ENTRY_BYTES: usize = 4 + 8 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
-/// The position of the table, the number of its entries, the checksum of everything from there to here, the magic.
+/// The trailer: the position of the table, the number of its entries, the checksum of everything from the table up to
+/// this field, and the magic number.
 const TRAILER_BYTES: usize = 8 + 4 + 4 + 4;
 /// The key id of a block that is not encrypted.
 const NO_KEY: u32 = 0;
@@ -38,7 +39,7 @@ pub(super) struct SealedWriter {
     pub blocks: Vec<SealedBlock>,
     /// The CRC-32C of each block.
     sums: Vec<u32>,
-    /// For each block that can be sent as it is stored.
+    /// The summary of each block that can be sent as it is stored.
     pub summaries: Vec<Option<BatchSummary>>,
 }
 
@@ -54,8 +55,8 @@ impl SealedWriter {
         self.appender.end()
     }
 
-    /// Adds a batch: to the last block if `joins`, else as the first of a new one. The checksum of a block is continued
-    /// with the CRC in the batch, so a corrupt batch that joins makes it wrong.
+    /// Adds a batch to the last block if `joins` is set, and otherwise starts a new block with it. A block's checksum
+    /// is extended using the CRC stored in the batch, so adding a corrupt batch makes the block's checksum invalid.
     pub(super) fn push(&mut self, id: BatchId, batch: &[u8], frame: BatchFrame, joins: bool) -> io::Result<()> {
         let place = self.place_of(batch);
         match (self.blocks.last_mut(), self.sums.last_mut(), self.summaries.last_mut()) {
@@ -115,10 +116,10 @@ impl SealedWriter {
     }
 }
 
-/// The position and the description of something that is wrong with a sealed file.
+/// The position and description of a defect in a sealed file.
 type SealedFlaw = (u64, &'static str);
 
-/// Checks every byte of a sealed file. `note_read` gets the bytes as they are read.
+/// Checks every byte of a sealed file. `note_read` is called with the size of each read.
 pub(super) fn examine_sealed(
     file: &dyn DiskFile,
     number: FileNumber,
@@ -127,7 +128,7 @@ pub(super) fn examine_sealed(
     examine_blocks(file, number, note_read, &|_, _| true)
 }
 
-/// As [`examine_sealed`]. `is_sound` also judges the bytes of each block.
+/// Like [`examine_sealed`], but also validates the bytes of each block with `is_sound`.
 pub(super) fn examine_blocks(
     file: &dyn DiskFile,
     number: FileNumber,
@@ -149,7 +150,7 @@ pub(super) fn examine_blocks(
     Ok(wrong)
 }
 
-/// The blocks that a sealed file was made with, each with the checksum of its bytes.
+/// Reads the blocks that a sealed file was created with, each with the checksum of its bytes.
 pub(super) fn read_table(
     file: &dyn DiskFile,
     number: FileNumber,

@@ -18,7 +18,7 @@ use super::rocks_files;
 use super::write::StorageFailure;
 use crate::findings::Severity;
 
-/// Refuses a folder with damaged or missing files.
+/// Rejects a directory with damaged or missing files.
 fn check_files(folder: &Path) -> Result<(), StorageFailure> {
     let unreadable = |e: io::Error| StorageFailure(format!("{}: {e}", folder.display()));
     let entries = match fs::read_dir(folder) {
@@ -41,7 +41,7 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
     }
     let mut findings = rocks_files::examine(folder).map_err(unreadable)?;
     if findings.iter().any(|finding| finding.file.extension().is_some_and(|it| it == "sst")) {
-        // Only the manifest can tell a damaged table from one that a crash interrupted.
+        // Only the manifest can distinguish a damaged table from one that a crash interrupted.
         rocks_files::check_openable(folder)?;
         if let Ok(db) = DB::open_for_read_only(&quiet_options(), folder, false) {
             findings = examine_in_use(&db)?;
@@ -61,8 +61,8 @@ pub type KeyAndValue = (Vec<u8>, Vec<u8>);
 pub struct SmallStore(Arc<DB>);
 
 impl SmallStore {
-    /// Opens or creates the store in `directory`. A damaged store is refused: RocksDB would silently drop the damaged
-    /// write and every later one.
+    /// Opens or creates the store in `directory`. A damaged store is rejected, because RocksDB would silently drop the
+    /// damaged write and every later one.
     pub fn open(directory: &Path) -> Result<SmallStore, StorageFailure> {
         check_files(directory)?;
         let store = SmallStore::open_unchecked(directory)?;
@@ -132,7 +132,7 @@ impl SmallStore {
         if levels.len() > 1 { Err(StorageFailure("cannot compact the metadata store".into())) } else { Ok(()) }
     }
 
-    /// Puts a copy of every row into the folder `to`, which must not exist.
+    /// Copies every row into the directory `to`, which must not exist.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
         checkpoint(&self.0, to)
     }

@@ -1,7 +1,7 @@
-//! A snapshot of several engines at one instant, made of hard links.
+//! A point-in-time snapshot of several engines, made of hard links.
 //!
-//! Invariant: the snapshot is what a power cut would leave. If it has a write, it has every write that was acknowledged
-//! before that one began, in whichever directory.
+//! Invariant: the snapshot is equivalent to the state after a power failure. If it contains a write, it contains every
+//! write that was acknowledged before that one began, in any directory.
 
 use std::path::PathBuf;
 
@@ -10,8 +10,9 @@ use super::value_format::{SEALED, path_of};
 use super::write::{StorageFailure, io_failed};
 use crate::backups::{self, FilePrefix};
 
-/// Fills one new folder `records` for each engine. Returns the links to the value files that are still being written,
-/// with the part of each that belongs to the snapshot. Blocking; no file is added or removed meanwhile.
+/// Populates a new `records` directory for each engine. Returns the links to the value files that are still being
+/// written, with the prefix of each that belongs to the snapshot. Blocking; no file is added or removed during the
+/// call.
 pub(super) fn link(directories: &[(&Store, &PathBuf)]) -> Result<Vec<FilePrefix>, StorageFailure> {
     let stores = || directories.iter().copied();
     let _unchanged: Vec<_> = stores().map(|(store, _)| store.files.hold()).collect();

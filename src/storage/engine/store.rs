@@ -1,10 +1,11 @@
 //! The rows and the files of one data directory, and the steps of a commit.
 //!
-//! A commit is *placed* in the value log, written, synced and *published*. Several may be between the first and the
-//! last step at once; they are placed and published in one order.
+//! A commit is *placed* in the value log, written, synced and *published*. Several commits may be between the first and
+//! the last step at once; they are placed and published in the same order.
 //!
 //! Invariants: readers see only published commits. Rows are buffered before they enter the memtables
-//! ([`super::pending`]); the buffer is applied before any read. Durable rows never point to batches that are not.
+//! ([`super::pending`]); the buffer is applied before any read. Durable rows never point to batches that are not
+//! durable.
 
 use std::io;
 use std::path::Path;
@@ -43,22 +44,23 @@ use ottla_base::memory::sorting_bytes;
 
 /// Rows are flushed after this many bytes of commits. That bounds what recovery has to replay.
 const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
-/// They are flushed sooner, after these bytes and this time, while that writes at most one part in this many again.
+/// Rows are flushed sooner, after this many bytes and `FLUSH_PAUSE_MIN`, as long as a flush writes at most
+/// `1 / FLUSH_SHARE` of the committed bytes.
 const UNFLUSHED_BYTES_MIN: u64 = 32 << 20;
 const FLUSH_PAUSE_MIN: Duration = Duration::from_millis(250);
 const FLUSH_SHARE: u64 = 64;
 /// If commits are not synced, rows are flushed after this many bytes of rows, before RocksDB flushes a full memtable by
 /// itself: durable rows must not point to unsynced batches. A row takes two to three times its size in a memtable.
 const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
-/// Rows are flushed after this many range deletions. RocksDB splits those of a memtable again after every write, and
-/// needs n²/2 entries for n that are nested.
+/// Rows are flushed after this many range deletions. RocksDB fragments a memtable's range deletions again after every
+/// write, and needs n²/2 entries for n nested ones.
 const UNFLUSHED_RANGES_MAX: u64 = 2048;
 
-/// What an engine runs on.
+/// The disk and row store that an engine runs on.
 pub(super) struct Medium<'a> {
     pub disk: Arc<dyn Disk>,
     pub rows: Box<dyn RowStore>,
-    /// The folder `records` on `disk`.
+    /// The `records` directory on `disk`.
     pub folder: &'a Path,
     /// False on a simulated disk, where all work is done by tasks.
     pub has_threads: bool,
@@ -79,10 +81,10 @@ pub(super) struct Store {
     pub maintenance: SupervisedProgress,
     /// Signalled when a value file is closed.
     pub rolled: Notify,
-    /// Sealing may write packed rows; it had to do without them.
+    /// Whether sealing may write packed rows, and whether it needed them but could not use them.
     pub may_pack: AtomicBool,
     pub is_packing_wanted: AtomicBool,
-    /// The directory was empty, and its first commit has yet to say so.
+    /// True if the directory was empty, and its first commit has yet to record that.
     is_new: AtomicBool,
     /// The progress of sealing when the directory was opened.
     pub first_sealing: Mutex<Sealing>,
@@ -92,14 +94,14 @@ pub(super) struct Store {
     pub is_space_wanted: AtomicBool,
     /// The last [`Store::flush`] found the disk full. No value file can be deleted until one succeeds.
     pub is_flush_blocked: AtomicBool,
-    /// Cuts were applied, and the upkeep has yet to finish freeing their space.
+    /// Range tombstones were applied, and storage maintenance has not finished freeing their space.
     pub is_reclaiming: AtomicBool,
     pending: Mutex<PendingRows>,
     unflushed: AtomicU64,
     unflushed_rows: AtomicU64,
     unflushed_ranges: AtomicU64,
     last_flush: Mutex<LastFlush>,
-    /// Bytes of the batches that this run has committed.
+    /// Bytes of batches committed since the engine was opened.
     appended: AtomicU64,
     /// A write to the value log exceeded a disk quota. RocksDB must not hit it: it would treat that as fatal.
     lacks_quota: AtomicBool,
@@ -107,19 +109,19 @@ pub(super) struct Store {
 
 struct LastFlush {
     at: Instant,
-    /// The bytes that RocksDB had written by then, and their moving average between two flushes.
+    /// The bytes that RocksDB had written by then, and the moving average of the bytes written between two flushes.
     written_bytes: u64,
     cost_bytes: u64,
 }
 
-/// A commit that has its place in the value log.
+/// A commit that has been assigned its position in the value log.
 pub(super) struct PlacedCommit {
     group: NewGroup,
     batches: NewBatchRows,
     is_appends: bool,
 }
 
-/// Puts encoded row changes into the memtables, all or none. Returns the number of range deletions among them.
+/// Atomically applies encoded row changes to the memtables. Returns the number of range deletions among them.
 fn apply(rows: &dyn RowStore, changes: &[u8]) -> Result<u64, Failure> {
     let changes = row_changes::read(changes).map_err(|why| StorageFailure(why.into()))?;
     rows.apply(&mut |add| changes.iter().copied().for_each(add))?;
@@ -127,7 +129,7 @@ fn apply(rows: &dyn RowStore, changes: &[u8]) -> Result<u64, Failure> {
 }
 
 impl Store {
-    /// Replays the commits that the rows lack from the value log.
+    /// Opens the store, and replays from the value log the commits that are missing from the rows.
     pub(super) fn open(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Store, StorageFailure> {
         let Medium { disk, rows, folder, has_threads } = medium;
         let malformed = || StorageFailure("the RocksDB index is damaged: its recovery checkpoint is malformed".into());
@@ -187,7 +189,8 @@ impl Store {
         self.values.roll().inspect_err(|failure| self.note_quota(failure))
     }
 
-    /// Gives `writes` their place. With `may_overlap`, the next commit may be placed before this one is published.
+    /// Assigns `writes` their position in the value log. With `may_overlap`, the next commit may be placed before this
+    /// one is published.
     pub(super) fn place(&self, writes: &mut [Write], may_overlap: bool) -> Result<PlacedCommit, StorageFailure> {
         if let (true, [first, ..]) = (self.is_new.load(Ordering::Relaxed), &mut *writes) {
             self.is_new.store(false, Ordering::Relaxed);
@@ -216,7 +219,7 @@ impl Store {
         Ok(self.values.sync_group(&commit.group)?)
     }
 
-    /// Lets readers see a commit. It may be called again if the disk is full.
+    /// Makes a commit visible to readers. It may be called again if the disk is full.
     pub(super) fn publish(&self, commit: &mut PlacedCommit, writes: &mut [Write]) -> Result<(), Failure> {
         let PlacedCommit { group, batches, is_appends } = commit;
         let appended: u64 = batches.iter().map(|(_, row)| row.bytes()).sum();
@@ -251,7 +254,7 @@ impl Store {
         Ok(())
     }
 
-    /// Tells the scheduler of a commit that was acknowledged after `taken`, and keeps its batches for sealing.
+    /// Reports a commit that was acknowledged after `taken` to the scheduler, and holds its batches for sealing.
     pub(super) fn complete(&self, commit: PlacedCommit, taken: Duration) {
         let PlacedCommit { group, is_appends, .. } = commit;
         if is_appends && group.values_bytes > 0 {
@@ -260,7 +263,7 @@ impl Store {
         if self.held.hold(group.position, group.values, is_appends) {
             self.values.want_roll();
         }
-        // A file counts as closed once the next one has a commit.
+        // A file is considered closed once the next file has a commit.
         if group.position.at == FILE_HEADER_BYTES as u64 && self.held.has_closed_file(group.position.file) {
             self.rolled.notify_one();
         }
@@ -281,10 +284,11 @@ impl Store {
         *last = LastFlush { at: self.files.env().now(), written_bytes, cost_bytes };
     }
 
-    /// Prepares for the next commits while clients prepare their next requests. If the lane `is_idle`, writes zeros
-    /// and applies buffered rows. A full buffer is applied in any case.
+    /// Prepares for the next commits while clients prepare their next requests. If the write queue is idle (`is_idle`),
+    /// preallocates space with zeros and applies buffered rows. A full buffer is always applied.
     pub(super) fn prepare_next(&self, is_idle: bool) -> Result<(), StorageFailure> {
-        // Batches of several logs may be written again by sealing. Zeros would be a third write.
+        // Sealing may rewrite the batches if they belong to several logs. Preallocating with zeros would then be a
+        // third write.
         if is_idle && (self.capacity.lock().busy_logs == 1 || !self.files.scheduler().load().is_heavy()) {
             self.values.preallocate()?;
         }
@@ -320,7 +324,8 @@ impl Store {
         Ok(self.rows.view())
     }
 
-    /// As [`Store::view`]; while RocksDB rejects writes on a full disk, it lacks the newest appends.
+    /// Like [`Store::view`], but while RocksDB rejects writes on a full disk, it returns a view without the newest
+    /// appends.
     pub(super) fn view_for_readers(&self) -> Result<Box<dyn RowView + '_>, StorageFailure> {
         let mut pending = self.pending.lock();
         match self.apply_buffer(&mut pending) {
@@ -351,7 +356,8 @@ impl Store {
             drop(pending);
             return self.rows.flush(wait);
         }
-        // Rows that survive a power cut must not point to batches that do not, so no commit is published in between.
+        // Rows that survive a power failure must not point to batches that do not, so no commit is published in
+        // between.
         self.values.sync().map_err(io_failed("value log"))?;
         self.rows.flush(wait)
     }
@@ -366,7 +372,7 @@ impl Store {
         flushed
     }
 
-    /// Bytes of the batches that this run has committed.
+    /// Bytes of batches committed since the engine was opened.
     pub(super) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
     }
@@ -376,7 +382,7 @@ impl Store {
         self.appended_bytes() + self.files.uses()
     }
 
-    /// Creates the folder `records` of a backup at `to`, with the rows of all published commits.
+    /// Creates the `records` directory of a backup at `to`, with the rows of all published commits.
     pub(super) fn checkpoint(&self, to: &Path) -> Result<(), StorageFailure> {
         // A checkpoint flushes rows, which must not point to unsynced batches.
         let _paused = (!self.options.sync).then(|| self.pause_publishing());
@@ -386,7 +392,7 @@ impl Store {
         self.rows.checkpoint(&to.join("rows"))
     }
 
-    /// While the result is held, no commit is published, and so none is acknowledged.
+    /// While the returned guard is held, no commit is published, and so none is acknowledged.
     pub(super) fn pause_publishing(&self) -> impl Sized {
         self.pending.lock()
     }

@@ -1,6 +1,7 @@
-//! How much of each log consumers have read at the tail. Sorting those batches would gain nothing.
+//! Tracks how many bytes of each log consumers have read at the tail. Sorting those batches would gain nothing.
 //!
-//! The counts are estimates, so that a fetch takes no lock for them: logs share a counter if their numbers collide.
+//! The counts are estimates, so that a fetch can update them without a lock: logs share a counter if their numbers
+//! collide.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,8 +20,9 @@ impl TailReads {
         self.0[log as usize % COUNTERS].fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// How many of the `bytes` of `log` that are being sealed were read. Some of a surplus is kept, because consumers
-    /// are in the next file by now. More of it means that several read the same.
+    /// Returns how many of the `bytes` of `log` that are being sealed have already been read. Part of any surplus is
+    /// carried over, because consumers have reached the next file by now. A larger surplus means that several consumers
+    /// read the same data.
     pub(super) fn take(&self, log: LogNumber, bytes: u64) -> u64 {
         let read = self.0[log as usize % COUNTERS].swap(0, Ordering::Relaxed);
         self.add(log, read.saturating_sub(bytes).min(bytes / 2));

@@ -1,4 +1,4 @@
-//! The format of the value log: file names, headers and the encoding of places. A *group* is the stored form of one
+//! The format of the value log: file names, headers and the encoding of locations. A *group* is the stored form of one
 //! commit. Pure, except for listing the files.
 
 use std::io;
@@ -15,7 +15,7 @@ pub(super) type FileNumber = u32;
 /// The bit that marks the number of a sealed file.
 pub(super) const SEALED: FileNumber = 1 << 31;
 
-/// The folders below `records`.
+/// The subdirectories of `records`.
 pub(super) const VALUES_FOLDER: &str = "values";
 pub(super) const SEALED_FOLDER: &str = "sealed";
 
@@ -26,29 +26,29 @@ pub(super) const SPARE: &str = "spare";
 pub(super) const COMPLETE: &str = "sealed";
 pub(super) const DRAFT: &str = "draft";
 
-/// What the first four bytes of a value file say.
+/// The kind of a value file, identified by its first four bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
 pub(super) enum FileKind {
-    /// `OVF2`: written in storage format 1. It gets no more groups.
+    /// `OVF2`: written in storage format 1. No more groups are appended to it.
     OfFormat1 = 0x4f56_4632,
     /// `OVF3`: only zeros follow the last group.
     New = 0x4f56_4633,
-    /// `OVR3`: a dead file that is overwritten. Until it is closed, its old bytes follow the last group.
+    /// `OVR3`: a dead file that is being overwritten. Until it is closed, its stale bytes follow the last group.
     Reused = 0x4f56_5233,
 }
 
-/// Magic, number, salt, checksum of these.
+/// The file header: magic, file number, salt, and a checksum of these fields.
 pub(super) const FILE_HEADER_BYTES: usize = 4 + 4 + 4 + 4;
 /// `OVG2`: the first bytes of a group.
 pub(super) const GROUP_MAGIC: u32 = 0x4f56_4732;
-/// Magic, flags, place in the file, unsynced bytes before it, length of the values, length of the rows; then the
-/// checksum.
+/// The group header: magic, flags, position in the file, unsynced bytes before the group, length of the values, length
+/// of the rows; followed by the checksum.
 pub(super) const SUMMED_HEADER_BYTES: usize = 4 + 1 + 8 + 4 + 4 + 4;
 pub(super) const HEADER_BYTES: usize = SUMMED_HEADER_BYTES + 4;
 /// Flag of a group that is synced before it is acknowledged. Flag 2 marked copies in storage format 1, and is ignored.
 pub(super) const SYNCED: u8 = 1;
-/// Flag of a group that zeros fill up to a whole block, so that the next one can be written at the same time.
+/// Flag of a group that is zero-padded to a whole block, so that the next group can be written concurrently.
 pub(super) const PADDED: u8 = 4;
 /// No group is ever larger; a greater length in a header means corruption.
 pub(super) const GROUP_BYTES_MAX: u64 = 1 << 31;
@@ -112,7 +112,7 @@ pub(super) fn path_in(folder: &Path, number: FileNumber, suffix: &str) -> PathBu
     folder.join(format!("{:010}.{suffix}", number & !SEALED))
 }
 
-/// The folder below `records` that holds a file.
+/// The subdirectory of `records` that holds a file.
 pub(super) fn folder_of(records: &Path, number: FileNumber) -> PathBuf {
     records.join(if number & SEALED == 0 { VALUES_FOLDER } else { SEALED_FOLDER })
 }
@@ -122,7 +122,7 @@ pub(super) fn path_of(records: &Path, number: FileNumber) -> PathBuf {
     path_in(&folder_of(records, number), number, if number & SEALED == 0 { VALUES } else { COMPLETE })
 }
 
-/// The numbers in the names with `suffix` in a folder, ascending.
+/// The numbers of the files with `suffix` in a directory, in ascending order.
 pub(super) fn list(disk: &dyn Disk, folder: &Path, suffix: &str) -> io::Result<Vec<FileNumber>> {
     let number = |name: &String| name.strip_suffix(suffix)?.strip_suffix('.')?.parse::<FileNumber>().ok();
     let mut numbers: Vec<_> = disk.list(folder)?.iter().filter_map(number).filter(|number| *number < SEALED).collect();

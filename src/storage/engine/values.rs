@@ -6,14 +6,14 @@
 //!
 //! Files are written in whole disk blocks, for direct I/O. The last block is padded with zeros. The next group starts
 //! directly after the previous one and rewrites that block, whose first bytes stay the same. A group that may still be
-//! in flight when the next one is written keeps its last block to itself.
+//! in flight when the next one is written does not share its last block.
 //!
-//! An fsync is faster if the file does not grow. A dead file is therefore kept as a *spare* and overwritten as a later
-//! one; without a spare, zeros are written ahead of small groups ([`preallocation`]).
+//! An fsync is faster if the file does not grow. A dead file is therefore kept as a *spare* and reused for a later
+//! file; without a spare, zeros are written ahead of small groups ([`preallocation`]).
 //!
 //! Invariants: a file's header is synced before its first group is written, and a file is trimmed and synced before the
 //! next one is created. So only the last file can have a torn end, which recovery truncates. An invalid group that a
-//! later one knows to have been synced is not torn but corrupt, and the directory does not open.
+//! later group records as having been synced is corrupt rather than torn, and the directory fails to open.
 
 mod preallocation;
 
@@ -45,7 +45,8 @@ use ottla_base::env::Env;
 use ottla_base::sabotage;
 use ottla_records::checksum::continued_over_batch;
 
-/// An empty file in the folder of the value log: recovery has truncated a group that may have been acknowledged.
+/// An empty marker file in the value log's directory. It means that recovery has truncated a group that may have been
+/// acknowledged.
 const LOST_WRITE: &str = "lost-write";
 
 /// A value to be appended.
@@ -67,7 +68,7 @@ impl NewValue {
     }
 }
 
-/// A group that has its place in the log. It is written, synced and published, in this order.
+/// A group that has been assigned its position in the log. It is written, synced and published, in this order.
 pub(super) struct NewGroup {
     pub position: Position,
     pub rows: Vec<u8>,
@@ -75,11 +76,11 @@ pub(super) struct NewGroup {
     pub values_bytes: u64,
     end: u64,
     flags: u8,
-    /// Bytes of the file before the group that were not known to be synced when it got its place.
+    /// Bytes of the file before the group that were not known to be synced when its position was assigned.
     unsynced: u64,
     file: Arc<dyn DiskFile>,
     salt: u32,
-    /// The bytes of earlier groups in its first block.
+    /// The bytes of earlier groups that share this group's first block.
     head: Vec<u8>,
 }
 
@@ -95,11 +96,11 @@ pub(super) struct UnsealedFile {
     pub number: FileNumber,
     /// Bytes of published groups, with the header.
     pub bytes: u64,
-    /// Bytes of the values among them; `None` if an earlier run wrote some.
+    /// Bytes of the values in those groups; `None` if an earlier process wrote some of them.
     pub values_bytes: Option<u64>,
-    /// When the file got its first group, or when this run found it.
+    /// When the file received its first group, or when this process found it.
     pub begun: Instant,
-    /// Bytes that this run had written to the log before this file.
+    /// Bytes that this process had written to the log before this file.
     before: u64,
 }
 
@@ -132,15 +133,15 @@ pub(super) struct ValueLog {
     options: EngineOptions,
     /// The active file, or the number that it will get.
     active: Mutex<Result<Active, FileNumber>>,
-    /// The last one holds the last published group.
+    /// The unsealed files. The last one holds the last published group.
     unsealed: Mutex<BTreeMap<FileNumber, UnsealedFile>>,
     spares: Mutex<Vec<FileNumber>>,
     is_roll_wanted: AtomicBool,
     /// The active file is a reused one.
     has_old_bytes: AtomicBool,
-    /// The disk has no bandwidth to spare for zeros.
+    /// True if the disk has no bandwidth to spare for preallocating with zeros.
     pub is_saturated: AtomicBool,
-    /// Bytes that went to the disk, with padding and zeros.
+    /// Bytes written to disk, including padding and preallocated zeros.
     disk_bytes: AtomicU64,
 }
 
@@ -167,7 +168,7 @@ impl Active {
         Ok(Active { file, number, kind, salt, end, published: end, head, prepared })
     }
 
-    /// Truncates the file after the last group's block, dropping preallocated zeros or the old bytes of a spare.
+    /// Truncates the file after the last group's block, dropping preallocated zeros or the stale bytes of a spare.
     fn trim(&mut self) -> io::Result<()> {
         self.prepared = Preallocation::default();
         let length = self.published.next_multiple_of(BLOCK as u64);
@@ -279,7 +280,7 @@ impl ValueLog {
         let salt = if sabotage::on(sabotage::SaltKept) { 0 } else { self.env.random_u64() as u32 };
         let begun = self.begin(spare.as_ref().unwrap_or(&path), kind, &file_header(kind as u32, number, salt));
         if let (Err(_), Some(spare)) = (&begun, &spare) {
-            // Nothing else would delete it before the next start.
+            // Nothing else would delete the spare before the next startup.
             let _ = self.disk.remove(spare);
         }
         let file = begun?;
@@ -308,8 +309,9 @@ impl ValueLog {
         Ok(file)
     }
 
-    /// Gives the next group its place. `compose` returns its values and row changes for that place. A group that
-    /// `is_padded` may be followed by the next one before it is written; any other must be published first.
+    /// Assigns the next group its position. `compose` returns the group's values and row changes for that position. If
+    /// `is_padded` is set, the next group may be placed before this one is written; otherwise this one must be
+    /// published first.
     pub(super) fn place(
         &self,
         is_padded: bool,
@@ -336,7 +338,7 @@ impl ValueLog {
         Ok(NewGroup { position, rows, values, values_bytes, end, flags, unsynced, file, salt, head })
     }
 
-    /// Writes a group. If the disk is full, the call is repeated: a part that was written is a torn group meanwhile.
+    /// Writes a group. If the disk is full, the call is retried; until then, any part that was written is a torn group.
     pub(super) fn write(&self, group: &mut NewGroup, appender: &mut Appender) -> Result<(), Failure> {
         let mut header = Vec::with_capacity(HEADER_BYTES);
         header.put_u32(GROUP_MAGIC);
@@ -363,7 +365,7 @@ impl ValueLog {
         if is_synced { group.file.sync().map_err(broken) } else { Ok(()) }
     }
 
-    /// Lets readers see a group. Groups are published in the order of their places.
+    /// Makes a group visible to readers. Groups are published in the order of their positions.
     pub(super) fn publish(&self, group: &mut NewGroup) {
         if let Ok(active) = &mut *self.active.lock() {
             active.published = group.end;
@@ -380,7 +382,7 @@ impl ValueLog {
         file.values_bytes = file.values_bytes.map(|bytes| bytes + group.values_bytes);
     }
 
-    /// Writes zeros for the next groups to overwrite, if they need them. Call it when no commit waits.
+    /// Writes zeros for the next groups to overwrite, if they need them. Call it when no commit is waiting.
     pub(super) fn preallocate(&self) -> Result<(), Failure> {
         let is_wanted = self.options.sync && self.options.preallocate && !self.is_saturated.load(Ordering::Relaxed);
         if is_wanted && let Ok(active) = &mut *self.active.lock() {
@@ -390,7 +392,7 @@ impl ValueLog {
         Ok(())
     }
 
-    /// Frees the space behind the last group.
+    /// Frees the space after the last group.
     pub(super) fn finish(&self) -> io::Result<()> {
         self.active.lock().as_mut().map_or(Ok(()), |active| unless_full(active.trim()))
     }
@@ -404,17 +406,17 @@ impl ValueLog {
         file.map_or(Ok(()), |file| file.sync())
     }
 
-    /// The end of the last published group. Never waits for the lane.
+    /// The end of the last published group. Never waits for the write queue.
     pub(super) fn end(&self) -> Position {
         self.unsealed.lock().last_key_value().map_or(Position { file: 0, at: 0 }, |(_, file)| file.end())
     }
 
-    /// Bytes of groups, counted from some point before this run.
+    /// Bytes of groups written, counted from some point before this process started.
     pub(super) fn written_bytes(&self) -> u64 {
         self.unsealed.lock().last_key_value().map_or(0, |(_, last)| last.before + last.bytes)
     }
 
-    /// Bytes that this run has sent to the disk.
+    /// Bytes that this process has written to disk.
     pub(super) fn disk_bytes(&self) -> u64 {
         self.disk_bytes.load(Ordering::Relaxed)
     }
@@ -430,19 +432,20 @@ impl ValueLog {
         self.unsealed.lock().values().copied().collect()
     }
 
-    /// The oldest unsealed file, and the bytes of all.
+    /// The oldest unsealed file, and the total size of all unsealed files.
     pub(super) fn backlog(&self) -> (Option<UnsealedFile>, u64) {
         let unsealed = self.unsealed.lock();
         (unsealed.values().next().copied(), unsealed.values().map(|file| file.bytes).sum())
     }
 
-    /// True if the active file may hold batches of the file that it once was.
+    /// True if the active file was reused, and may still contain batches from its previous use.
     pub(super) fn has_old_bytes(&self) -> bool {
         self.has_old_bytes.load(Ordering::Relaxed)
     }
 
-    /// Adds the closed files that recovery did not read to the unsealed ones, except those that `is_sealed`.
-    /// Deletes the spares of an earlier run, which a backup may have a link to, and the drafts of storage format 1.
+    /// Adds the closed files that recovery did not read to the unsealed files, except those for which `is_sealed`
+    /// returns true. Deletes the spares of an earlier process, which a backup may have a hard link to, and the drafts
+    /// of storage format 1.
     pub(super) fn find_unsealed(&self, is_sealed: &dyn Fn(FileNumber) -> bool) -> io::Result<()> {
         for suffix in [SPARE, DRAFT] {
             let numbers = value_format::list(&*self.disk, &self.folder, suffix)?;
@@ -463,12 +466,12 @@ impl ValueLog {
         Ok(())
     }
 
-    /// Takes a closed file off the unsealed ones.
+    /// Removes a closed file from the list of unsealed files.
     pub(super) fn forget(&self, number: FileNumber) {
         self.unsealed.lock().remove(&number);
     }
 
-    /// Offers a dead file, which has the name of a spare on stable storage, to the next roll.
+    /// Makes a dead file available to the next roll. It must already have been durably renamed to a spare.
     pub(super) fn add_spare(&self, number: FileNumber) {
         self.spares.lock().push(number);
     }
@@ -477,7 +480,7 @@ impl ValueLog {
         self.spares.lock().len()
     }
 
-    /// Takes away the spare that has waited longest.
+    /// Removes and returns the oldest spare.
     pub(super) fn take_spare(&self) -> Option<FileNumber> {
         let mut spares = self.spares.lock();
         (!spares.is_empty()).then(|| spares.remove(0))

@@ -1,6 +1,6 @@
-//! The blocks that have passed their checksums recently. Pure: time is an argument.
+//! A cache of the blocks whose checksums were verified recently. Pure: time is an argument.
 //!
-//! Invariant: a place names the same bytes for ever, because no file number is used twice.
+//! Invariant: a location always refers to the same bytes, because file numbers are never reused.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,12 +12,13 @@ use super::value_format::{FileNumber, ValuePlace};
 use crate::envelope;
 use ottla_records::{BatchHeader, BatchSummary, gaps};
 
-/// The longest time for which a verification is valid, and a deleted file stays open for the responses that use it.
+/// The maximum time for which a verification is valid, and for which a deleted file stays open for the responses that
+/// use it.
 pub(super) const VALID_MAX: Duration = Duration::from_secs(60);
-/// The blocks in each of two generations: 4 GB of batches in 3 MB.
+/// The number of blocks in each of the two generations: 4 GB of batches in 3 MB.
 const GENERATION_BLOCKS: usize = 16 << 10;
 
-/// What was found in a place, and when.
+/// The result of verifying a block, and the time of the verification.
 #[derive(Clone, Copy)]
 pub(super) struct BlockVerification {
     pub summary: BatchSummary,
@@ -57,7 +58,7 @@ impl BlockVerifications {
         }
     }
 
-    /// Frees the memory once all have expired. Returns whether it is empty.
+    /// Frees the memory once all verifications have expired. Returns whether the cache is empty.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         if self.newest.is_some_and(|newest| now >= newest + VALID_MAX) {
             *self = BlockVerifications::default();
@@ -66,8 +67,8 @@ impl BlockVerifications {
     }
 }
 
-/// `before`, continued with the batch that begins with `head`. `None` if the batch cannot be sent as it is stored, or
-/// begins another leader epoch.
+/// Extends the summary `before` with the batch that begins with `head`. Returns `None` if the batch cannot be sent as
+/// it is stored, or starts a different leader epoch.
 pub(super) fn verbatim_summary(before: Option<BatchSummary>, head: &[u8]) -> Option<BatchSummary> {
     let header = BatchHeader::parse(head).ok().filter(|_| !envelope::is_envelope(head) && !gaps::is_empty(head))?;
     let has_same_epoch = before.is_none_or(|before| before.leader_epoch == header.leader_epoch);

@@ -1,4 +1,4 @@
-//! File system calls of the engine: quotas and freeing blocks; and the size of a block.
+//! The engine's file system calls for checking quotas and freeing disk blocks, and the disk block size.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,7 +17,8 @@ pub(super) const BLOCK: usize = 4096;
 const FLUSH_BYTES: u64 = 32 << 20;
 /// Bytes of a deleted file that are freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
-/// Beside producers, each step is followed by a pause of this many times its duration, as far as the time permits.
+/// While producers are active, each step is followed by a pause of this many times its duration, as far as the deadline
+/// permits.
 const LEFT_TO_OTHERS: u32 = 2;
 /// After this time the rest of a file is freed at once: deletions have to keep up with producers.
 const FREEING_MAX: Duration = Duration::from_millis(400);
@@ -35,8 +36,8 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Frees the blocks of a file that was deleted on stable storage, a few at a time: discarding a whole value file at
-/// once stalls every fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
+/// Frees the blocks of a durably deleted file, a few at a time: discarding a whole value file at once stalls every
+/// fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
 ///
 /// A socket may still hold pages of the file, and truncation inside a folio would zero them. With pages of 4 KiB, no
 /// folio crosses a multiple of [`FREED_BYTES`].

@@ -16,7 +16,7 @@ use super::verifications::BlockVerifications;
 use ottla_base::env::SenderThreads;
 use ottla_base::system;
 
-/// What observes and runs the reads of a data directory.
+/// The shared state that monitors and schedules the reads of a data directory.
 pub(super) struct ReadWatch {
     pub pending: IoWatch,
     pub damage: DamagedFiles,

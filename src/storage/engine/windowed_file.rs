@@ -27,7 +27,8 @@ impl WindowedFile {
         WindowedFile { length, window: Mutex::default(), read_window }
     }
 
-    /// Reads the device, and leaves the page cache as it is: a broker may trust the pages of this file or a hard link.
+    /// Opens a file that is read from the device without changing the page cache, because a broker may trust the cached
+    /// pages of this file or of a hard link to it.
     pub(super) fn on_device(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = KernelDisk.open(path, OpenMode::Read(true))?;
         Ok(Arc::new(WindowedFile::new(

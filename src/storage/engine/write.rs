@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::keys::{Family, Key};
 
-/// The directory's engine failed and takes no more writes.
+/// The directory's engine has failed and accepts no more writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageFailure(pub String);
 
@@ -16,7 +16,8 @@ impl std::fmt::Display for StorageFailure {
 
 impl std::error::Error for StorageFailure {}
 
-/// Marks a failure whose stored bytes are wrong or missing. [`StorageFailure`] is exported, so it cannot gain a field.
+/// The message prefix that marks a failure caused by corrupt or missing stored bytes. [`StorageFailure`] is exported,
+/// so it cannot gain a field.
 pub(super) const CORRUPT: &str = "corrupt data:";
 
 /// Adds `context` to an error of the file system.
@@ -28,8 +29,9 @@ pub(super) fn io_failed(context: &str) -> impl Fn(std::io::Error) -> StorageFail
 #[derive(Clone, Debug)]
 pub enum Op {
     Put(Family, Key, Bytes),
-    /// Puts a batch whose CRC has been verified or computed since it was loaded into memory. It goes into a range that
-    /// the same write has deleted, or at the end of its log, which only a deletion of all later keys lowers.
+    /// Puts a batch whose CRC has been verified or computed since it was loaded into memory. The batch must go into a
+    /// range that the same write has deleted, or at the end of its log. Only a deletion of all later keys lowers that
+    /// end.
     PutChecked(Key, Bytes),
     Delete(Family, Key),
     /// Deletes `from ≤ key < to`.
@@ -37,7 +39,7 @@ pub enum Op {
     /// Deletes the rows of the batches in a range, which the same write has put into blocks. Only the engine uses it.
     #[doc(hidden)]
     Sealed(Key, Key),
-    /// Forgets that a range of batches was deleted, since no block is left in it. Only the engine uses it.
+    /// Removes the range tombstone for a range of batches, since no block is left in it. Only the engine uses it.
     #[doc(hidden)]
     Uncut(Key, Key),
 }
@@ -45,7 +47,7 @@ pub enum Op {
 /// Called once with the outcome of a write.
 pub type WhenDone = Box<dyn FnOnce(Result<(), StorageFailure>) + Send>;
 
-/// Rows that change together.
+/// A set of row changes that are applied atomically.
 #[derive(Default)]
 pub struct Write {
     pub ops: Vec<Op>,
@@ -63,7 +65,7 @@ impl Write {
         self.ops.push(Op::Put(family, key, value));
     }
 
-    /// As [`Write::put`] for a batch whose CRC is known to be right: its records are not read again.
+    /// Like [`Write::put`], for a batch whose CRC is known to be valid: its records are not read again.
     pub fn put_checked(&mut self, key: Key, batch: Bytes) {
         self.bytes += key.as_slice().len() + batch.len();
         self.ops.push(Op::PutChecked(key, batch));

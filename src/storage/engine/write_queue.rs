@@ -1,6 +1,6 @@
 //! The write queue of one data directory, from which its writers take group commits.
 //!
-//! Invariants: each write's callback is called once, in queue order. After a fatal error the lane has *failed* and
+//! Invariants: each write's callback is called once, in queue order. After a fatal error the queue has *failed* and
 //! accepts no more writes.
 
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ use crate::keys::Family;
 use ottla_base::env::notify_soon;
 use ottla_metrics::TimeHistogram;
 
-/// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
+/// The maximum bytes that one group commit takes from the queue. This bounds the latency of the writes behind it.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
 /// Commits are not split below this size.
 const PART_BYTES_MIN: usize = 384 << 10;
@@ -78,9 +78,9 @@ impl WriteQueue {
         group
     }
 
-    /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty. A first write
-    /// waits for others as long as `spacing` says, or else as `delay` does. A spaced commit takes one part in `parts`
-    /// of the unfinished bytes, unless that is small.
+    /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty. The first
+    /// write waits for further writes for the time that `spacing` returns, or otherwise for the time that `delay`
+    /// chooses. A spaced commit takes `1 / parts` of the uncommitted bytes, unless that would be too small.
     pub(super) fn next_commit_blocking(
         &self,
         delay: &mut CommitDelay,
@@ -151,7 +151,8 @@ impl WriteQueue {
     /// Records that the disk is full. Returns false if the engine is closed and the write should not be retried.
     pub(super) fn note_full(&self, why: &str) -> bool {
         self.fullness.begin(why);
-        // Producers must not wait for disk space, which may take long: they are woken and refused.
+        // Producers must not wait for disk space, which may take a long time, so they are woken and their requests are
+        // rejected.
         self.drained.notify_waiters();
         !self.fullness.has_ended()
     }
@@ -166,12 +167,12 @@ impl WriteQueue {
         self.fullness.is_full()
     }
 
-    /// The error with which the lane has failed, if any.
+    /// The error with which the write queue has failed, if any.
     pub(super) fn failure(&self) -> Option<StorageFailure> {
         self.failed.load(Ordering::Acquire).then(|| self.failure.lock().clone()).flatten()
     }
 
-    /// Marks the lane as failed: it accepts no more writes.
+    /// Marks the write queue as failed, so that it accepts no more writes.
     pub(super) fn fail_with(&self, failure: StorageFailure) {
         let mut slot = self.failure.lock();
         if slot.is_none() {
@@ -181,7 +182,7 @@ impl WriteQueue {
         }
     }
 
-    /// Queues `write`. Refuses, without calling `done`, if the lane has failed or is closed.
+    /// Queues `write`. Returns an error, without calling `done`, if the queue has failed or is closed.
     pub(super) fn submit(&self, write: Write) -> Result<(), StorageFailure> {
         if let Some(failure) = self.failure() {
             return Err(failure);
@@ -214,12 +215,13 @@ impl WriteQueue {
 
     pub(super) fn set_stalled(&self, is_stalled: bool) {
         if self.is_stalled.swap(is_stalled, Ordering::AcqRel) != is_stalled {
-            // Waiting producers hold request memory that those of other directories need: they are woken and refused.
+            // Waiting producers hold request memory that producers for other directories need, so they are woken and
+            // their requests are rejected.
             self.drained.notify_waiters();
         }
     }
 
-    /// True if writes hang and the queue is beyond its bound.
+    /// True if writes are stalled and the queue exceeds its limit.
     pub(super) fn is_overloaded(&self) -> bool {
         self.is_stalled.load(Ordering::Acquire) && self.queued_bytes() > self.queue_bytes_max
     }
@@ -255,7 +257,7 @@ impl WriteQueue {
         self.commits.load(Ordering::Relaxed)
     }
 
-    /// True if the lane accepts no more writes.
+    /// True if the write queue accepts no more writes.
     pub(super) fn is_closed(&self) -> bool {
         self.queue.lock().closed
     }
@@ -269,7 +271,7 @@ impl WriteQueue {
         task.into_iter().for_each(Waker::wake);
     }
 
-    /// Sleeps for `pause`, or until the writer has stopped. Returns false once the lane is closed. Blocking.
+    /// Sleeps for `pause`, or until the writer has stopped. Returns false once the write queue is closed. Blocking.
     pub(super) fn sleep_unless_closed(&self, pause: Duration) -> bool {
         let mut ended = self.ended.lock();
         if !*ended && !pause.is_zero() {

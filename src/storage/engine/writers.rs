@@ -1,10 +1,11 @@
-//! The lane's writers: threads on a real disk, one task on a simulated one.
+//! The writers that drain the write queue: threads on a real disk, one task on a simulated disk.
 //!
-//! On a fast disk one thread takes a commit, writes it, syncs it and answers. On a slow one it lets another thread take
-//! the next commit as soon as its own has a place, so that a write waits for one sync and not for two.
+//! On a fast disk, one thread takes a commit, writes it, syncs it and acknowledges it. On a slow disk, it lets another
+//! thread take the next commit as soon as its own has been assigned a position, so that a write waits for one sync
+//! instead of two.
 //!
-//! Invariants: commits are placed, published and answered in the order of the queue. Once one has failed, so do all
-//! later ones. A new value file is begun only while no commit is in flight.
+//! Invariants: commits are placed, published and acknowledged in queue order. Once one has failed, so do all later
+//! ones. A new value file is started only while no commit is in flight.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
@@ -24,37 +25,38 @@ use super::write::{StorageFailure, Write};
 use super::write_queue::WriteQueue;
 use ottla_base::env::{Env, run_vital};
 
-/// The most commits that are in flight at once.
+/// The maximum number of commits in flight.
 const IN_FLIGHT_MAX: u32 = 5;
-/// Commits overlap while each of this many had the latency of a slow disk. A busy machine makes some commits slow, but
-/// only a slow disk makes all of them so.
+/// Commits overlap only while this many consecutive commits have had the latency of a slow disk. A busy machine makes
+/// some commits slow, but only a slow disk makes all of them slow.
 const TIMED_COMMITS: usize = 16;
-/// Overlapping commits are spread over the time that one takes. They begin at least this far apart, since a network
-/// volume limits the operations per second.
+/// Overlapping commits are spread evenly over the duration of one commit. They start at least this far apart, since a
+/// network volume limits the operations per second.
 const SPACING_MIN: Duration = Duration::from_micros(400);
-/// Under a heavy load they have equal sizes, and may be this far apart. Otherwise each sync waits behind the writes of
-/// the others, all end together, and the disk is idle until the producers have sent more.
+/// Under heavy load, overlapping commits have equal sizes, and may start up to this far apart. Otherwise each sync
+/// would wait behind the writes of the others, all would end together, and the disk would be idle until the producers
+/// have sent more.
 const HEAVY_SPACING_MAX: Duration = Duration::from_millis(20);
 
-/// What the thread that takes the next commit owns.
+/// The state owned by the thread that takes the next commit.
 #[derive(Default)]
 struct Taking {
     delay: CommitDelay,
     /// The number of commits taken so far, and when the last one was.
     taken: u64,
     last_taken: Option<Instant>,
-    /// Closes when the further threads have ended. `None` until they are started.
+    /// A channel that closes when the additional writer threads have exited. `None` until they are started.
     others: Option<mpsc::Receiver<()>>,
 }
 
 #[derive(Default)]
 struct Finished {
     commits: u64,
-    /// The durations of the last ones, as far as they had the latency of a slow disk.
+    /// The durations of the most recent consecutive commits that had the latency of a slow disk.
     times: VecDeque<Duration>,
 }
 
-/// What the threads of a lane share.
+/// The state that the writer threads of a write queue share.
 struct WriterThreads {
     env: Env,
     write_queue: Arc<WriteQueue>,
@@ -64,7 +66,7 @@ struct WriterThreads {
     turn_passed: Condvar,
 }
 
-/// Starts the lane of a real disk.
+/// Starts the writer thread for a real disk.
 pub(super) fn start_thread(env: &Env, write_queue: Arc<WriteQueue>, store: Arc<Store>) -> std::io::Result<()> {
     let (taking, finished, turn_passed) = Default::default();
     let threads = Arc::new(WriterThreads {
@@ -78,7 +80,7 @@ pub(super) fn start_thread(env: &Env, write_queue: Arc<WriteQueue>, store: Arc<S
     env.thread("ottla-lane", move || {
         threads.run_supervised();
         let others = threads.taking.lock().others.take();
-        // Nothing is ever sent.
+        // Nothing is ever sent, so this only waits for the channel to close.
         let _ = others.map(|others| others.recv());
         finish(&write_queue, &threads.store);
         // The store is dropped first: once the end is signalled, the directory may be opened again.
@@ -232,7 +234,7 @@ impl WriterThreads {
     }
 }
 
-/// The lane of a simulated disk. It takes the same steps as the threads do, in orders drawn from the seed.
+/// The writer task of a simulated disk. It takes the same steps as the writer threads, in an order chosen by the seed.
 pub(super) struct WriterTask {
     pub env: Env,
     pub disk: MemoryDisk,
@@ -261,7 +263,8 @@ impl WriterTask {
         self.write_queue.end();
     }
 
-    /// Places the commit in `taken`, and on a slow disk some that arrive meanwhile; then writes them in any order.
+    /// Places the commit in `taken` and, on a slow disk, some commits that arrive in the meantime. Then writes them in
+    /// a random order.
     async fn write(
         &self,
         taken: &mut Vec<Vec<Write>>,

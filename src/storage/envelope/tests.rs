@@ -1,4 +1,4 @@
-//! The bytes of an envelope, and logs of encrypted topics on a simulated disk.
+//! Tests of the envelope format, and of encrypted topics' logs on a simulated disk.
 
 use super::*;
 use crate::append_origin::AppendOrigin;

@@ -1,4 +1,4 @@
-//! Makes the producers of a log that was copied from Kafka's files those that Kafka knew.
+//! Aligns the producer state of a log imported from Kafka's files with the state that Kafka had.
 
 use super::PartitionLog;
 use crate::engine::{StorageFailure, Write};
@@ -7,7 +7,7 @@ use crate::producers::SnapshotProducer;
 use ottla_base::ids::{ProducerId, WallMillis};
 
 impl PartitionLog {
-    /// Stores what a snapshot knows of producers whose batches are deleted. Call it after the last append.
+    /// Stores the snapshot's state for producers whose batches were deleted. Call it after the last append.
     pub fn add_snapshot_producers(
         &mut self,
         snapshot: &[SnapshotProducer],
@@ -21,7 +21,7 @@ impl PartitionLog {
         self.home.engine.submit(write)
     }
 
-    /// Forgets the producers without an open transaction that are not `is_kept`.
+    /// Removes the producers that have no open transaction and for which `is_kept` returns false.
     pub fn keep_only_producers(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Result<(), StorageFailure> {
         let mut write = Write::new();
         for producer in self.producers.keep_only(is_kept) {

@@ -1,6 +1,6 @@
-//! The sizes of a log's chunks. Old ones are joined, so that their number does not follow the size of the log; they are
-//! split again for compaction, which holds a chunk in memory. Also deletes the batches that a chunk has below the log
-//! start.
+//! Merges and splits a log's chunks. Old chunks are merged, so that their number does not grow with the size of the
+//! log; they are split again for compaction, which holds a chunk in memory. Also deletes a chunk's batches below the
+//! log start.
 //!
 //! Invariant: only closed chunks below the high watermark change, and each change is one atomic write.
 
@@ -14,7 +14,7 @@ use crate::retention::Chunk;
 use ottla_base::ids::Offset;
 use ottla_records::BatchHeader;
 
-/// A joined chunk has at most one part in this many of its log, so retention by size stays that exact.
+/// A merged chunk holds at most `1 / JOINED_SHARE` of its log, which bounds the error of size-based retention.
 const JOINED_SHARE: u64 = 32;
 const JOINED_BYTES_MAX: u64 = 256 << 20;
 /// Larger chunks are split before they are compacted.
@@ -27,14 +27,14 @@ pub struct ChunkRead {
     chunk: Chunk,
 }
 
-/// A chunk, and the smaller ones that can take its place.
+/// A chunk, and the smaller chunks that can replace it.
 pub struct ChunkSplit {
     whole: Chunk,
     parts: Vec<Chunk>,
 }
 
 impl PartitionLog {
-    /// Joins the chunks below `high_watermark`, up to `bytes_max` bytes and within periods of `span_ms`.
+    /// Merges adjacent chunks below `high_watermark`, up to `bytes_max` bytes and within periods of `span_ms`.
     pub fn join_chunks(
         &mut self,
         (bytes_max, span_ms): (u64, i64),
@@ -79,7 +79,7 @@ impl PartitionLog {
         ChunkRead { home: self.home.clone(), number: self.number, chunk }
     }
 
-    /// Puts the parts in the place of their chunk, unless that has changed.
+    /// Replaces a chunk with its parts, unless the chunk has changed since it was read.
     pub fn split_chunk(&mut self, ChunkSplit { whole, parts }: ChunkSplit) -> Result<(), StorageFailure> {
         let Some(at) = self.closed.iter().position(|chunk| *chunk == whole) else { return Ok(()) };
         let mut write = Write::new();
@@ -125,7 +125,7 @@ impl ChunkRead {
                 parts.push(Chunk { next_offset: base_offset, ..part });
                 part = Chunk { base_offset, bytes: 0, max_timestamp: -1, ..whole };
             }
-            // Records without a timestamp age by the chunk's, which is an upper bound for their arrival.
+            // Records without a timestamp use the chunk's timestamp, which is an upper bound for their arrival time.
             let timestamp =
                 BatchHeader::parse(&batch).ok().map(|header| header.max_timestamp).filter(|time| *time >= 0);
             part.max_timestamp = part.max_timestamp.max(timestamp.unwrap_or(whole.max_timestamp));

@@ -1,7 +1,8 @@
 //! The writing side of log compaction; [`crate::compaction`] is the reading side.
 //!
-//! Invariants: only closed chunks are rewritten, so an append never meets a rewrite; batches, chunk rows and log state
-//! change in one atomic write, in the order of the lane. A rewrite of a chunk that has changed meanwhile is dropped.
+//! Invariants: only closed chunks are rewritten, so an append never conflicts with a rewrite. Batches, chunk rows and
+//! log state change in one atomic write, in write queue order. A rewrite is discarded if its chunk has changed in the
+//! meantime.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ impl PartitionLog {
         compaction::dirt(live.copied(), rules, from.max(self.state.log_start), stable, now_ms)
     }
 
-    /// No pass has seen a key from this offset on.
+    /// An upper bound for compaction: no pass has seen any key at or after this offset.
     pub fn compaction_reach(&self) -> Offset {
         self.state.open.base_offset
     }
@@ -63,7 +64,8 @@ impl PartitionLog {
         // The log is marked as compacted with its first gap, in case this pass never finishes.
         self.put_cleaned(&mut write);
         if !rewrite.changes.is_empty() {
-            // All of the chunk is written anew, so that it becomes one block again and its old one dies whole.
+            // The whole chunk is rewritten, so that it becomes one block again and all of its old block becomes
+            // garbage.
             let range = (keys::batch(self.number, base), keys::batch(self.number, old.next_offset));
             write.delete_range(Family::Batches, range);
             self.is_erased = false;

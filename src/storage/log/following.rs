@@ -2,7 +2,7 @@
 //! and truncating fully to start at the leader's log start.
 //!
 //! Invariants: batches keep the leader's offsets and epochs, neither of which ever decreases; batches that violate this
-//! are refused before anything changes. A truncation is one atomic write: batches, chunks, epochs, producers and log
+//! are rejected before anything changes. A truncation is one atomic write: batches, chunks, epochs, producers and log
 //! state. It is prepared outside the lock, because that reads from disk, and is applied only if the log has not changed
 //! since.
 
@@ -33,7 +33,7 @@ const REPLAYED_BYTES_MAX: u64 = 64 << 20;
 pub enum FollowerRefused {
     /// The batches are corrupt or invalid, for the given reason. Fetching them again may help.
     Unsound(String),
-    /// They begin before the end of this log.
+    /// The batches begin before the end of this log.
     Overlap { base: Offset, log_end: Offset },
     /// The directory is full or offline.
     Storage(ErrorCode),
@@ -83,7 +83,7 @@ impl FollowerBatches {
         Ok(FollowerBatches { all: sound, is_internal: false })
     }
 
-    /// Takes erased records out of them.
+    /// Removes erased records from the batches.
     pub fn without(mut self, erasures: &Erasures) -> Result<FollowerBatches, FollowerRefused> {
         let unsound = |error: BatchError| FollowerRefused::Unsound(error.to_string());
         for (header, batch, _) in self.all.iter_mut().filter(|(_, batch, _)| erasures.may_change(batch)) {
@@ -98,12 +98,12 @@ impl FollowerBatches {
         self.all.is_empty()
     }
 
-    /// The offset after the last one.
+    /// The offset after the last batch.
     pub fn end(&self) -> Option<Offset> {
         self.all.last().map(|(header, ..)| header.next_offset())
     }
 
-    /// Bytes of all of them.
+    /// The total size of the batches.
     pub fn bytes(&self) -> u64 {
         self.all.iter().map(|(_, batch, _)| batch.len() as u64).sum()
     }
@@ -123,7 +123,7 @@ pub struct TruncationPlan {
 
 /// A truncation whose disk reads are done.
 pub struct PreparedTruncation {
-    /// The end of the log before it.
+    /// The log end before the truncation.
     log_end: Offset,
     /// The new end: `to`, or the start of the batch that holds it.
     to: Offset,
@@ -135,8 +135,8 @@ pub struct PreparedTruncation {
 }
 
 impl PartitionLog {
-    /// Appends what a leader sent and returns the new end. `high_watermark` is stored with it; `done` tells when it is
-    /// on stable storage, and is not called if there is nothing to append.
+    /// Appends the leader's batches and returns the new log end. `high_watermark` is stored with them. `done` is called
+    /// when they are on stable storage, and is not called if there is nothing to append.
     pub fn append_follower(
         &mut self,
         batches: FollowerBatches,
@@ -148,7 +148,7 @@ impl PartitionLog {
             return Err(FollowerRefused::Storage(ErrorCode::KafkaStorageError));
         }
         self.check_fit(first)?;
-        // What the leader may write into the reserve, its followers may too.
+        // Batches that may use the disk reserve on the leader may also use it on followers.
         let is_from_coordinator = batches.is_internal || batches.all.iter().all(|(.., marker)| marker.is_some());
         let origin = if is_from_coordinator { AppendOrigin::Coordinator } else { AppendOrigin::Replication };
         self.home.check_space(origin).map_err(|_| FollowerRefused::Storage(ErrorCode::KafkaStorageError))?;
@@ -160,7 +160,7 @@ impl PartitionLog {
             // A slice would keep the whole response in memory, with the batches of other directories.
             let batch = self.unshared(batch.clone(), key.as_ref()).freeze();
             if header.base_offset > self.state.log_end && !self.compacted {
-                // The gap is the work of a compaction elsewhere, and no damage.
+                // The gap was caused by compaction on another replica, not by corruption.
                 self.put_cleaned(&mut write);
             }
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));
@@ -215,7 +215,7 @@ impl PartitionLog {
         self.home.engine.submit(write)
     }
 
-    /// Forgets epochs that began at the end of the log: nothing was written in them.
+    /// Removes the epochs that began at the log end, since nothing was written in them.
     pub fn drop_unused_epochs(
         &mut self,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
@@ -310,7 +310,8 @@ impl PartitionLog {
         self.restart_with(offset, Producers::new(), done)
     }
 
-    /// The same for a log whose earlier records are in the tier: `producers` are those that wrote them.
+    /// Empties a log whose earlier records are in the tier, and makes it start at `offset`. `producers` is the state of
+    /// the producers that wrote those records.
     pub fn restart_with(
         &mut self,
         offset: Offset,
@@ -357,7 +358,7 @@ pub fn of_internal_topic(batches: FollowerBatches) -> FollowerBatches {
     FollowerBatches { is_internal: true, ..batches }
 }
 
-/// True if compaction may have removed records for the sake of those from `offset` on.
+/// True if compaction may have removed records because records at or after `offset` superseded them.
 pub fn is_compacted_beyond(log: &PartitionLog, offset: Offset) -> bool {
     log.cleaned_to > offset
 }
@@ -370,7 +371,7 @@ impl PreparedTruncation {
 }
 
 impl TruncationPlan {
-    /// The directory of the log that it was made for.
+    /// The data directory of the log that this plan is for.
     pub fn directory(&self) -> KafkaUuid {
         self.home.directory
     }
@@ -378,7 +379,7 @@ impl TruncationPlan {
     /// Reads what the truncation needs. Blocking.
     pub fn prepare(self) -> Result<PreparedTruncation, StorageFailure> {
         let to = self.home.batch_start(self.number, self.to)?;
-        // A batch is in one chunk, so its start is at most that chunk's.
+        // A batch lies within one chunk, so `to` has moved back at most to the start of that chunk.
         let found = self.last.iter().flatten().find(|chunk| chunk.base_offset < to).copied();
         let rest = found.map(|chunk| self.rest_of(chunk, to)).transpose()?;
         let mut touched = BTreeSet::new();

@@ -37,7 +37,8 @@ impl LogHome {
         start
     }
 
-    /// Refuses an append if the disk is full or stalled with a full queue, or the reserve does not admit its origin.
+    /// Rejects an append if the disk is full, if it is stalled with a full queue, or if the reserve does not admit the
+    /// append's origin.
     pub(super) fn check_space(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
         match !self.engine.is_full() && !self.engine.is_overloaded() && self.reserve.admits(origin) {
             true => Ok(()),

@@ -52,7 +52,7 @@ pub struct Extent<'a> {
     pub epochs: &'a Epochs,
 }
 
-/// Decides what brings `copy` nearer to `log`. Pure.
+/// Decides the next step that brings `copy` closer to `log`. Pure.
 pub fn next_step(log: Extent<'_>, copy: Extent<'_>) -> CopyStep {
     let is_empty_there = copy.start == copy.end && copy.end == log.start;
     if log.start < copy.start || (copy.end <= log.start && !is_empty_there) {
@@ -93,7 +93,7 @@ impl Copied {
         Ok(Copied { from, to, batches, aborted })
     }
 
-    /// Bytes of all of them.
+    /// The total size of the batches.
     pub fn bytes(&self) -> u64 {
         self.batches.iter().map(|(_, batch)| batch.len() as u64).sum()
     }
@@ -145,7 +145,7 @@ impl CopyRead {
 }
 
 impl PartitionLog {
-    /// Creates an empty future log under a number never used before, to copy the one in the directory `from`.
+    /// Creates an empty future log under a new log number, to copy the log in the directory `from`.
     pub fn create_future(
         home: Arc<LogHome>,
         number: LogNumber,

@@ -1,4 +1,4 @@
-//! Lowering the log start: batches that come back from the tier are put before those that the log has.
+//! Lowering the log start: batches restored from the tier are prepended to the local log.
 //!
 //! Invariant: batches, chunks, epochs, aborted transactions and log state change in one atomic write, and only if the
 //! log still starts where the batches end.
@@ -18,7 +18,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::{BatchHeader, EndMarker};
 
-/// Checked batches of one leader epoch that stand for `from..to`.
+/// Validated batches of one leader epoch that cover `from..to`.
 pub struct EarlierBatches {
     pub from: Offset,
     pub to: Offset,
@@ -26,22 +26,22 @@ pub struct EarlierBatches {
     pub batches: Vec<Bytes>,
     /// The aborted transactions that overlap them.
     pub aborted: Vec<AbortedTransaction>,
-    /// The age of records without a timestamp counts from here.
+    /// The time from which records without a timestamp age.
     pub now_ms: WallMillis,
 }
 
-/// The first chunk of a log, which may begin below the log start and count bytes that are gone.
+/// The first chunk of a log. It may begin below the log start, and its size may include deleted batches.
 pub struct FirstChunk {
     home: Arc<LogHome>,
     number: LogNumber,
     chunk: Chunk,
     log_start: Offset,
-    /// The bytes that it counts below the log start.
+    /// The part of the chunk's size that lies below the log start.
     excess_bytes: u64,
 }
 
 impl FirstChunk {
-    /// The transactions whose markers the log has, and the others. Blocking.
+    /// Splits `aborted` into the transactions whose abort marker is in the log, and the rest. Blocking.
     pub fn split_by_marker(
         &self,
         aborted: Vec<AbortedTransaction>,
@@ -61,7 +61,7 @@ impl FirstChunk {
         Ok((ended, torn))
     }
 
-    /// Finds out what it counts below the log start. All of it must be on disk. Blocking.
+    /// Measures how much of the chunk's size lies below the log start. The whole chunk must be on disk. Blocking.
     pub fn measure(mut self) -> Result<FirstChunk, StorageFailure> {
         if self.chunk.base_offset < self.log_start {
             self.excess_bytes = self.chunk.bytes;
@@ -76,13 +76,13 @@ impl FirstChunk {
 }
 
 impl PartitionLog {
-    /// The chunks with batches that end behind `offset`, oldest first.
+    /// The non-empty chunks that end after `offset`, oldest first.
     pub fn chunks_from(&self, offset: Offset) -> impl Iterator<Item = Chunk> {
         let closed = self.closed.range(self.closed.partition_point(|chunk| chunk.next_offset <= offset)..);
         closed.chain([&self.state.open]).filter(move |chunk| chunk.next_offset > offset && chunk.bytes > 0).copied()
     }
 
-    /// What [`PartitionLog::prepend`] needs to have measured.
+    /// Returns the first chunk, which must be measured before [`PartitionLog::prepend`] is called.
     pub fn plan_prepending(&self) -> FirstChunk {
         let chunk = *self.closed.front().unwrap_or(&self.state.open);
         FirstChunk {
@@ -116,7 +116,7 @@ impl PartitionLog {
         self.cut_first_chunk(first.excess_bytes, &mut write);
         let base_offset = headers.first().map_or(from, |header| header.base_offset.min(from));
         let mut chunks = vec![Chunk { base_offset, next_offset: to, bytes: 0, max_timestamp: -1 }];
-        // A gap is the work of a compaction, and no damage.
+        // A gap is caused by compaction, not by corruption.
         let mut end = base_offset;
         let mut has_gap = false;
         for (header, batch) in headers.iter().zip(&batches) {

@@ -3,7 +3,7 @@
 //! Invariants: a batch is returned only if it is, byte for byte, the one that was appended under its key. Its CRC
 //! covers what the producer wrote; its base offset is compared with the key, its length with the row, and its leader
 //! epoch with the epoch history. A batch that fails a check is reported as corrupt on every read, and is never
-//! returned. So is an envelope that does not open, because it was changed or its key is gone.
+//! returned. The same applies to an envelope that cannot be decrypted, because it was modified or its key is missing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_records::BatchHeader;
 
-/// Part of the error for an envelope that does not open.
+/// Part of the error message for an envelope that cannot be decrypted.
 const UNOPENED: &str = "cannot be read:";
 
 /// The complete batches of one read.
@@ -84,7 +84,7 @@ pub struct FoundRecord {
     pub epoch: LeaderEpoch,
 }
 
-/// A lookup by timestamp, to be run off the lock.
+/// A lookup by timestamp, to be run outside the partition's lock.
 pub struct TimestampLookup {
     pub(super) home: Arc<LogHome>,
     pub(super) number: LogNumber,
@@ -97,7 +97,7 @@ pub struct TimestampLookup {
 /// What [`read_verified`] found.
 pub struct VerifiedRead {
     pub ranges: Vec<SummarizedRange>,
-    /// Empty unless they were asked for.
+    /// The aborted transactions; empty unless they were requested.
     pub aborted: Vec<AbortedTransaction>,
 }
 
@@ -203,7 +203,7 @@ pub fn has_retired_key(failure: &ReadFailure) -> bool {
     matches!(failure, ReadFailure::Corrupt(why) if why.contains(UNOPENED) && why.ends_with(ottla_encryption::RETIRED))
 }
 
-/// The plain batch of a stored one that has this header.
+/// Decrypts a stored batch if it is encrypted. `header` is its stored header.
 fn opened(home: &LogHome, id: TopicIdPartition, header: &BatchHeader, stored: Bytes) -> Result<Bytes, String> {
     envelope::open(home.engine.log_keys().ring(), id, stored)
         .map_err(|error| format!("the batch at offset {} {UNOPENED} {error}", header.base_offset))
@@ -276,7 +276,8 @@ impl TimestampLookup {
         let mut chunks: Vec<&Chunk> = self.chunks.iter().filter(|chunk| chunk.max_timestamp >= 0).collect();
         chunks.sort_by_key(|chunk| (std::cmp::Reverse(chunk.max_timestamp), chunk.base_offset));
         let mut largest: Option<FoundRecord> = None;
-        // The record with a chunk's own timestamp is looked for first, since that passes over most of its batches.
+        // First look for the record with the chunk's own largest timestamp, since that search skips most of its
+        // batches.
         for (chunk, least) in chunks.into_iter().flat_map(|chunk| [(chunk, chunk.max_timestamp), (chunk, 0)]) {
             match largest {
                 Some(held) if held.timestamp > chunk.max_timestamp => break,

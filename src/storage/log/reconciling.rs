@@ -51,7 +51,7 @@ pub(crate) fn reconcile(
         let is_lost = |kind| loss.gaps.iter().any(|gap| gap.overlaps(Family::State, keys::log_range(kind, log.number)));
         let kinds = [RowKind::Epochs, RowKind::Chunk, RowKind::Producer, RowKind::Cleaned];
         if !loss.restored_logs.contains(&log.number) && kinds.into_iter().any(is_lost) {
-            // No partition uses it, or it would have been in memory.
+            // No partition uses this log, or its state would have been in memory.
             tracing::error!(
                 partition = ?log.id(),
                 "deleting an unused partition log because its index entries were lost"
@@ -82,7 +82,7 @@ pub(crate) fn reconcile(
     Ok(write)
 }
 
-/// Compares the batches of a chunk with its row, and puts a marker in the place of those that are missing or obsolete.
+/// Compares the batches of a chunk with its row, and replaces missing or obsolete batches with a marker.
 fn mark_missing(log: &PartitionLog, chunk: &Chunk, write: &mut Write) -> Result<(), StorageFailure> {
     let start = chunk.base_offset.max(log.state.log_start);
     let mut bytes = 0;
@@ -106,7 +106,7 @@ fn mark_missing(log: &PartitionLog, chunk: &Chunk, write: &mut Write) -> Result<
         true
     })?;
     holes.extend((next < chunk.next_offset).then_some(next..chunk.next_offset));
-    // Only in a log that was never rewritten are the batches with the right offsets and epochs the right ones.
+    // Matching offsets and epochs prove that the batches are the right ones only if the log was never rewritten.
     let is_verbatim =
         !log.compacted && log.rewritten.as_ref().is_none_or(|it| it.reached.order == 0 && it.pass.is_none());
     if !is_verbatim && bytes > chunk.bytes && delete_superseded(log, chunk, &sizes, write)? {
@@ -127,8 +127,9 @@ fn mark_missing(log: &PartitionLog, chunk: &Chunk, write: &mut Write) -> Result<
     Ok(())
 }
 
-/// Deletes the batches that compaction had dropped from a chunk, and that were restored from older files. False if the
-/// newest files do not add up to the size of the chunk. `sizes`: its sound batches, by base offset.
+/// Deletes the batches that compaction had dropped from a chunk, and that were restored from older files. Returns false
+/// if the newest files do not add up to the size of the chunk. `sizes` has the sizes of the chunk's intact batches, by
+/// base offset.
 fn delete_superseded(
     log: &PartitionLog,
     chunk: &Chunk,

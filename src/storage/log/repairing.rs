@@ -1,7 +1,7 @@
-//! Finding the damaged batches of a log, and replacing them by those of another replica, or by a gap.
+//! Finds the damaged batches of a log, and replaces them with another replica's batches, or with a gap.
 //!
 //! Invariants: a replacement covers whole batches and has the leader epochs of this log, so it holds the same records
-//! or fewer. A compacted log takes only batches that are at least as compacted as its own: a record must not outlive
+//! or fewer. A compacted log accepts only batches that are at least as compacted as its own: a record must not outlive
 //! the tombstone that deleted it. Batches and chunk sizes change in one atomic write.
 
 mod placeholders;
@@ -28,7 +28,7 @@ use ottla_records::{BatchHeader, HEADER_BYTES};
 
 /// Adjacent damaged batches form one extent of about this size at most.
 const EXTENT_BYTES_MAX: u64 = 4 << 20;
-/// The size that a damaged block counts as if its own is unknown.
+/// The size assumed for a damaged block whose size is unknown.
 const UNKNOWN_BYTES: u64 = 1 << 20;
 /// An inspection reads this far past a suspect range, because a reader that failed knows only where it began.
 const LOOKAHEAD_BYTES: u64 = 2 << 20;
@@ -36,14 +36,14 @@ const LOOKAHEAD_BYTES: u64 = 2 << 20;
 /// Adjacent batches that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DamagedExtent {
-    /// From the base offset of the first to that of the next batch, or to the log end.
+    /// From the base offset of the first damaged batch to that of the batch after the extent, or to the log end.
     pub offsets: Range<Offset>,
     /// Their stored size, if it is known.
     bytes: Option<u64>,
 }
 
 impl DamagedExtent {
-    /// The parts before and from `offset`, at which a batch begins.
+    /// Splits the extent at `offset`, which must be the start of a batch.
     pub fn split_at(&self, offset: Offset) -> (DamagedExtent, DamagedExtent) {
         let part = |offsets| DamagedExtent { offsets, bytes: None };
         (part(self.offsets.start..offset), part(offset..self.offsets.end))
@@ -67,12 +67,12 @@ pub struct LogSnapshot {
 /// The replacement of one extent.
 pub struct Splice {
     offsets: Range<Offset>,
-    /// As they are to be stored, under the key `key_id`.
+    /// The batches in their stored form, encrypted with the key `key_id`.
     batches: Vec<(BatchHeader, Bytes)>,
     key_id: Option<u64>,
-    /// How the size of the chunk with each offset changes.
+    /// The size change of each affected chunk, identified by an offset in it.
     growth: Vec<(Offset, i64)>,
-    /// The aborted transactions whose markers are gone, by the offset of the marker.
+    /// The marker offsets of aborted transactions whose markers no longer exist.
     spent_markers: Vec<Offset>,
 }
 
@@ -105,7 +105,7 @@ impl LogSnapshot {
         Ok(found)
     }
 
-    /// Returns the base offset of the first batch that it has not looked at.
+    /// Inspects one suspect range. Returns the base offset of the first batch that was not inspected.
     fn inspect_range(&self, suspect: Range<Offset>, found: &mut Vec<DamagedExtent>) -> Result<Offset, StorageFailure> {
         let end = self.offsets.end;
         let mut reached = end;
@@ -134,8 +134,8 @@ impl LogSnapshot {
         Ok(if reached == end { Offset::MAX } else { reached })
     }
 
-    /// Whether a batch is sound, and its size. Each node has its own keys, so one whose key is lost is damaged. One
-    /// whose key was destroyed on purpose is not.
+    /// Returns whether a batch is intact, and its size. Each node has its own keys, so a batch whose key is lost counts
+    /// as damaged. A batch whose key was deliberately destroyed does not.
     fn judge(&self, stored: StoredBatch) -> (bool, Option<u64>) {
         match stored {
             StoredBatch::Damaged(bytes) => (false, bytes.filter(|bytes| *bytes >= HEADER_BYTES as u64)),
@@ -156,8 +156,8 @@ impl LogSnapshot {
         extent.offsets.start.max(self.offsets.start).min(extent.offsets.end)..extent.offsets.end
     }
 
-    /// True if `batches`, which are all that another replica has in the live part of `extent`, can take its place.
-    /// `is_compacted`: the cleanup policy includes compaction.
+    /// True if `batches`, which are all that another replica has in the live part of `extent`, can replace the extent.
+    /// `is_compacted` is true if the cleanup policy includes compaction.
     pub fn accepts(&self, extent: &DamagedExtent, batches: &[Bytes], is_compacted: bool) -> bool {
         let live = self.live_part(extent);
         if live.is_empty() || sabotage::on_in_repair(RepairSabotage::ReplacementUnchecked) {
@@ -186,13 +186,14 @@ impl LogSnapshot {
             return is_contiguous && next == live.end && (is_whole || !is_compacted);
         };
         let is_same = |own: u64| own == bytes || own == bytes + envelope_bytes;
-        // The other replica may have dropped a tombstone, so the records that it deleted must be gone here.
+        // The other replica may have dropped a tombstone, so the records that it deleted must already have been removed
+        // here.
         let stored = bytes + if self.cipher.wanted_key_id() == Ok(None) { 0 } else { envelope_bytes };
         let is_cleaner = |own: u64| is_compacted && cleaned_to >= live.end && stored < own;
         extent.bytes.is_some_and(|own| is_same(own) || is_cleaner(own))
     }
 
-    /// Prepares to put plain `batches` in the place of `extent`. Blocking.
+    /// Prepares to replace `extent` with the plaintext `batches`. Blocking.
     pub fn splice(&self, extent: &DamagedExtent, batches: &[Bytes]) -> Result<Splice, String> {
         let key_id = self.cipher.wanted_key_id().map_err(|error| error.to_string())?;
         let store = |batch: &Bytes| {

@@ -1,8 +1,10 @@
-//! The pass over a log that takes erased records out, and stores batches again that have the wrong key (decision 31).
+//! The rewrite pass over a log, which removes erased records and re-encrypts batches that have the wrong key (decision
+//! 31).
 //!
-//! Invariants: a step replaces a run of batches within one chunk, closed or open, by as many with the same offsets, so
-//! it never meets an append. Batches, chunk and progress change in one atomic write. A pass ends where the log ended
-//! when it began, or where it was truncated to: what comes later is filtered, and has the newest key.
+//! Invariants: a step replaces consecutive batches within one chunk, closed or open, with the same number of batches at
+//! the same offsets, so it never conflicts with an append. Batches, chunk and progress change in one atomic write. A
+//! pass ends at the log end as of its start, or at the truncation point: later batches are already filtered, and use
+//! the newest key.
 
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use crate::rewrite_progress::{RewriteGoal, RewritePass, RewriteProgress};
 use ottla_base::ids::Offset;
 use ottla_records::{Erasures, RemovedRecords};
 
-/// A pass that changes nothing stores its progress once in this many steps.
+/// A pass that changes nothing stores its progress every this many steps.
 const UNSTORED_STEPS_MAX: u32 = 64;
 
 /// The disk read of one step, to be run outside the partition's lock.
@@ -30,7 +32,7 @@ pub struct RewriteRead {
     up_to: Offset,
 }
 
-/// The batches in `from..to` as they are to be stored.
+/// The rewritten batches in `from..to`, in their stored form.
 pub struct RewrittenRun {
     from: Offset,
     to: Offset,
@@ -41,31 +43,31 @@ pub struct RewrittenRun {
 }
 
 impl RewrittenRun {
-    /// Bytes that were read, and those that will be written.
+    /// The bytes that were read plus the bytes that will be written.
     pub fn bytes_moved(&self) -> u64 {
         self.bytes_before * (1 + u64::from(self.is_changed))
     }
 }
 
 impl PartitionLog {
-    /// What the passes so far have reached.
+    /// The progress of the rewrite passes so far.
     pub fn rewritten(&self) -> &RewriteProgress {
         static NOTHING: RewriteProgress = RewriteProgress::NOTHING;
         self.rewritten.as_deref().unwrap_or(&NOTHING)
     }
 
-    /// The generation of the key under which batches are stored now; `None` if they are stored plain.
+    /// The generation of the key that encrypts new batches; `None` if they are stored unencrypted.
     pub fn writing_generation(&self) -> Option<u32> {
         self.home.engine.log_keys().generation(self.state.id.topic)
     }
 
-    /// Begins a pass, unless one is under way. The counts of the jobs below `oldest_open` are forgotten.
+    /// Begins a pass, unless one is in progress. The removed-record counts of jobs below `oldest_open` are discarded.
     pub fn begin_rewrite(&mut self, goal: RewriteGoal, oldest_open: u32) -> RewritePass {
         let progress = self.rewritten.get_or_insert_default();
         let up_to = self.state.log_end;
         progress.removed.retain(|order, _| *order >= oldest_open);
         let pass = progress.pass.get_or_insert(RewritePass { goal, next: 0, up_to });
-        // Behind a truncation lie new appends, which a step would replace before they are on disk.
+        // After a truncation, later offsets belong to new appends, which a step could replace before they are on disk.
         pass.up_to = pass.up_to.min(up_to);
         *pass
     }
@@ -128,13 +130,14 @@ impl PartitionLog {
         self.change_rewritten(|progress| progress.reached = progress.pass.take().map_or(progress.reached, |it| it.goal))
     }
 
-    /// Records that a purge has run since the last pass: an encrypted log has left no plain bytes in the files.
+    /// Records that a purge has run since the last pass, so the files no longer contain plaintext of an encrypted log.
     pub fn note_purged(&mut self) -> Result<(), StorageFailure> {
         self.change_rewritten(|progress| progress.is_wholly_encrypted = progress.reached.is_encrypted)
     }
 
-    /// Takes note of what the log should be like, before it takes a batch by that. One that has never had a batch is
-    /// there at once; one that stores plain batches from now on is no longer encrypted.
+    /// Records the log's target state; call it before the log appends a batch under that state. A log that has never
+    /// had a batch reaches the goal immediately. A log that stores plaintext batches from now on no longer counts as
+    /// encrypted.
     pub fn aim_at(&mut self, goal: RewriteGoal) -> Result<(), StorageFailure> {
         let is_new = self.state.log_end == 0 && self.rewritten.is_none();
         self.change_rewritten(|progress| {
@@ -155,7 +158,7 @@ impl PartitionLog {
         self.home.engine.submit(Write::new().when_done(done))
     }
 
-    /// Called for a write with a plain batch, which may come before [`PartitionLog::aim_at`].
+    /// Records that `write` stores an unencrypted batch, which may happen before [`PartitionLog::aim_at`] is called.
     pub(super) fn note_plain(&mut self, write: &mut Write) {
         if self.rewritten.as_mut().is_some_and(|progress| progress.forget_encryption()) {
             self.put_rewritten(write);
@@ -198,8 +201,8 @@ impl PartitionLog {
 }
 
 impl RewriteRead {
-    /// Reads about a megabyte, takes out what `erasures` name, and encrypts again what is plain though the log is
-    /// encrypted, or has a key of a generation below `retired_below`. Blocking.
+    /// Reads about a megabyte and removes the records that `erasures` match. Encrypts the batches that are plaintext
+    /// although the log is encrypted, and re-encrypts those whose key generation is below `retired_below`. Blocking.
     pub fn run(self, erasures: &Erasures, retired_below: u32) -> Result<RewrittenRun, String> {
         let from = self.from;
         let to = self.up_to;
@@ -226,7 +229,7 @@ impl RewriteRead {
         broken.map_or(Ok(run), Err)
     }
 
-    /// The batch as it is to be stored; `None` if it stays as it is.
+    /// The new stored form of the batch; `None` if it is unchanged.
     fn rewritten(
         &self,
         stored: &Bytes,

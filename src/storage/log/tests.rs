@@ -1,4 +1,4 @@
-//! Transactions in a log that is led: what readers of committed records see, before and after a restart.
+//! Tests of transactions in a leader's log: what `read_committed` consumers see, before and after a restart.
 
 use std::sync::Arc;
 

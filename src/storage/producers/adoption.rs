@@ -1,4 +1,4 @@
-//! Producers that another broker's snapshot knows, beside those that the batches of a log show. Pure.
+//! Adds the producers in another broker's snapshot to those derived from a log's batches. Pure.
 
 use super::{PastBatch, Producer, Producers};
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
@@ -9,7 +9,7 @@ use ottla_records::NO_TIMESTAMP;
 pub struct SnapshotProducer {
     pub id: ProducerId,
     pub epoch: i16,
-    /// Of its last batch; -1 if it has none in this epoch.
+    /// The last sequence number of its last batch; -1 if it has no batch in this epoch.
     pub last_sequence: i32,
     pub last_offset: Offset,
     pub offset_delta: i32,
@@ -19,7 +19,7 @@ pub struct SnapshotProducer {
 }
 
 impl Producers {
-    /// Adds what a snapshot knows of a producer whose batches are deleted. Call it after the last batch was noted.
+    /// Adds the snapshot's state for a producer whose batches were deleted. Call it after the last batch was recorded.
     pub(crate) fn adopt(&mut self, known: &SnapshotProducer, now_ms: WallMillis) {
         let producer = self.producers.entry(known.id).or_insert_with(|| {
             self.ongoing.extend(known.txn_first_offset.map(|first| (first, known.id)));
@@ -39,7 +39,7 @@ impl Producers {
         }
     }
 
-    /// Forgets the producers without an open transaction that are not `is_kept`, and returns their ids.
+    /// Removes the producers that have no open transaction and for which `is_kept` returns false. Returns their IDs.
     pub(crate) fn keep_only(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Vec<ProducerId> {
         let gone = self.producers.extract_if(.., |id, producer| producer.txn_first_offset.is_none() && !is_kept(*id));
         gone.map(|(id, _)| id).collect()

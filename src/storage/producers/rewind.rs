@@ -26,7 +26,8 @@ impl Producers {
         self.ongoing = open.collect();
     }
 
-    /// The producers as far as they are known from before `offset`: the row of each, behind its length as a u32.
+    /// Encodes the producer state as far as it is known before `offset`: each producer's row, prefixed with its length
+    /// as a u32.
     pub fn encode_before(&self, offset: Offset) -> Bytes {
         let is_touched = |producer: &Producer| {
             producer.last_offset().max(producer.ended.map(|ended| ended.marker_offset)) >= Some(offset)
@@ -41,7 +42,7 @@ impl Producers {
         out.into()
     }
 
-    /// Reads what [`Producers::encode_before`] gave.
+    /// Decodes the output of [`Producers::encode_before`].
     pub fn decode_all(mut bytes: &[u8]) -> Result<Producers, String> {
         let mut producers = Producers::new();
         while !bytes.is_empty() {

@@ -19,7 +19,7 @@ const SPARE_SLABS: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Slabs {
-    /// The unused rest of each slab, oldest first; the last one is being filled.
+    /// The unused remainder of each slab, oldest first; the last slab is being filled.
     rests: VecDeque<BytesMut>,
 }
 

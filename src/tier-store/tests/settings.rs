@@ -1,4 +1,4 @@
-//! Which place and which source of credentials the settings choose. Nothing here makes a request.
+//! Tests for the bucket location and credential source that the settings select. None of them sends a request.
 
 use super::config;
 use crate::Bucket;

@@ -1,4 +1,4 @@
-//! What goes over the wire, to a scripted server on a network in memory.
+//! Tests for the HTTP requests on the wire, against a scripted server on an in-memory network.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Reads the erasures that a restore point no longer lists from its copy of the archive topic.
+//! Reads the erasure jobs that a restore point no longer lists, from its copy of the job archive topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! What a cluster that went back in time learns from a newer restore point beside the manifest: erasures, access
-//! control, tiered topics, and their settings. Pure.
+//! The metadata, other than the manifest, that a cluster restored to an earlier state adopts from a newer restore
+//! point: erasure jobs, access control, tiered topics, and their settings. Pure.
 //!
-//! Invariants: of the two retention settings the longer one is kept, because the newer may be the mistake that a
-//! restore undoes. A topic is adopted after its ACLs and its default retention.
+//! Invariants: if the two retention settings differ, the longer one is kept, because the newer one may be the mistake
+//! that the restore is meant to undo. A topic is adopted only after its ACLs and its default retention.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use ottla_metadata::{
     ResourceKind, Topic, adopted_access, directory,
 };
 
-/// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
-/// its logs to those of `newer`. `maintainer` leads a partition none of whose brokers is active. `jobs` are those of
-/// `newer`, with the archived ones.
+/// Returns the metadata records, in groups, that bring `own` up to date with `newer`. Topics and settings are adopted
+/// only if the cluster `extends` its logs to those of `newer`. `maintainer` becomes the leader of any partition that
+/// has no active broker. `jobs` are the jobs of `newer`, including archived ones.
 pub fn records(
     (own, newer): (&ClusterImage, &ClusterImage),
     jobs: &Jobs,
@@ -99,7 +99,7 @@ fn log_access(records: &[MetadataRecord]) {
     }
 }
 
-/// `known` is the number of the topic's partitions in `own`, if it is there.
+/// The records that adopt one topic. `known` is the topic's partition count in `own`, if it exists there.
 fn topic_records(
     own: &ClusterImage,
     (newer, topic): (&ClusterImage, &Topic),
@@ -119,7 +119,7 @@ fn topic_records(
         limit.is_some_and(|limit| is_shorter(limit.of_topic(config, &after), limit.of_topic(config, &before)))
     };
     let changed = changed.filter(|key| known.is_none() || !is_shortened(key));
-    // Throttles name the brokers of a move that is not adopted.
+    // Replica throttles name the brokers of a reassignment, which is not adopted.
     records.extend(changed.filter(|key| !key.ends_with(".throttled.replicas")).map(|key| MetadataRecord::Config {
         kind: ResourceKind::Topic,
         name: name.clone(),
@@ -135,7 +135,8 @@ fn topic_records(
     records
 }
 
-/// The partition on those of its brokers that `own` knows. One that was in sync leads, if one is active.
+/// Places a partition on those of its brokers that `own` knows. An active in-sync replica, if there is one, becomes the
+/// leader.
 fn placed(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
     let mut replicas: Vec<BrokerId> =
         old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();

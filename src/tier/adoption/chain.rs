@@ -1,7 +1,8 @@
-//! Joins the runs of one log that the tables of packs name into a chain without gaps. Pure.
+//! Joins the runs of one log, as listed in the tables of packs, into a chain without gaps. Pure.
 //!
-//! Invariants: leader epochs never fall along a chain. A range that the manifest covered and no object holds is covered
-//! by a run of the pack [`MISSING_PACK`], which does not exist, so that readers get an error there and skip nothing.
+//! Invariants: leader epochs never decrease along a chain. A range that the manifest covered but no object holds is
+//! covered by a run in the nonexistent pack [`MISSING_PACK`], so that readers get an error there instead of skipping
+//! records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,10 +10,10 @@ use std::ops::Range;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use ottla_metadata::tier::{MISSING_PACK, Pack, PackId, PackState, Run, topic_bit};
 
-/// How many runs that begin before an offset are examined for one that reaches beyond it.
+/// How many runs that start before an offset are examined to find one that extends beyond it.
 const LOOK_BACK: usize = 2000;
 
-/// What the tables of some packs say.
+/// The runs and packs found in the tables of the scanned packs.
 #[derive(Default)]
 pub struct FoundRuns {
     /// By log and first offset.
@@ -24,20 +25,20 @@ pub struct FoundRuns {
 /// The runs that the manifest has for a log, and how they may be completed.
 pub struct KnownRuns<'a> {
     pub id: TopicIdPartition,
-    /// They cover `covered`, and may be none.
+    /// The runs that cover `covered`. May be empty.
     pub runs: &'a [Run],
     pub covered: Range<Offset>,
-    /// A run that begins at or before this offset may be the first.
+    /// A run that starts at or before this offset may become the first run of the chain.
     pub first_from_max: Option<Offset>,
     /// The epoch of the offset before `covered`, or -1.
     pub epoch_before: LeaderEpoch,
-    /// The chain may go on beyond `covered` up to here.
+    /// The chain may extend beyond `covered` up to this offset.
     pub end_max: Offset,
-    /// Otherwise a run is replaced only by one of its epoch.
+    /// If false, a run is replaced only by a run with the same epoch.
     pub takes_any_epoch: bool,
 }
 
-/// A run that stands for offsets which no object holds.
+/// A placeholder run for offsets that no object holds.
 pub fn missing_run(range: Range<Offset>, like: Option<&Run>) -> Run {
     let (epoch, max_timestamp) = like.map_or((-1, i64::MAX), |run| (run.epoch, run.max_timestamp));
     Run { pack: MISSING_PACK, length: 1, from: range.start, to: range.end, epoch, max_timestamp, ..Run::default() }
@@ -60,7 +61,7 @@ impl FoundRuns {
         self.runs.range((id, 0)..=(id, Offset::MAX)).flat_map(|(_, runs)| runs)
     }
 
-    /// The first offset of the last runs of a log that follow each other without a gap.
+    /// The start offset of the last gapless sequence of runs in a log.
     pub fn start_of(&self, id: TopicIdPartition) -> Option<Offset> {
         let mut start = None;
         let mut end = Offset::MIN;
@@ -71,7 +72,8 @@ impl FoundRuns {
         start
     }
 
-    /// The runs of a log: the known ones whose packs exist, and found ones for the rest. `spare` are candidates too.
+    /// Builds a log's chain from the known runs whose packs exist, and from found runs for the rest. The runs in
+    /// `spare` are candidates too.
     pub fn chain(&self, known: &KnownRuns<'_>, spare: &[Run], exists: &dyn Fn(PackId) -> bool) -> Vec<Run> {
         let mut chain = Vec::<Run>::new();
         let mut at = known.covered.start;
@@ -89,7 +91,7 @@ impl FoundRuns {
         chain
     }
 
-    /// The found run with the offset `at` that can follow `chain`, or replace its last runs.
+    /// The best found run that contains offset `at` and can follow `chain` or replace its last runs.
     fn best_at<'a>(
         &'a self,
         at: Offset,
@@ -109,10 +111,10 @@ impl FoundRuns {
         found.chain(spare).filter(fits).max_by_key(|run| (run.epoch, run.order, run.from == at, run.to)).copied()
     }
 
-    /// What stands for the offsets from `at` on, which the known run `own` covers and no object holds.
+    /// The placeholder for the offsets from `at` on, which the known run `own` covers but no object holds.
     fn gap_at(&self, at: Offset, id: TopicIdPartition, own: &Run) -> Run {
         let next = self.runs.range((id, at + 1)..=(id, own.to)).next().map_or(own.to, |((_, from), _)| *from);
-        // Its object may yet be put back.
+        // Keep the original run if possible, because its object may still be restored.
         if (own.from, own.to) == (at, next) { *own } else { missing_run(at..next, Some(own)) }
     }
 }

@@ -1,4 +1,4 @@
-//! Gives the schema registry the schemas that the bucket has gained, so that adopted records can be decoded.
+//! Imports into the schema registry the schemas that were added to the bucket, so that adopted records can be decoded.
 //!
 //! Invariant: this completes before the cluster may replace the bucket's copy of the registry's topic.
 

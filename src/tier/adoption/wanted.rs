@@ -1,7 +1,8 @@
-//! The manifest that a cluster should have after an adoption, and the records that lead there. Pure.
+//! Computes the manifest that a cluster should have after an adoption, and the metadata records that produce it. Pure.
 //!
-//! Invariants: a pack that an index lists is not in the image. A pack that another history needs and this one does not
-//! is forgotten, so that it is never deleted. Records that a local log has and no object holds are uploaded again.
+//! Invariants: a pack that an index lists is not in the image. A pack that only another history of the cluster needs is
+//! removed from the manifest, so that it is never deleted. Records that a local log has but no object holds are
+//! uploaded again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,24 +19,24 @@ use ottla_metadata::tier::{
 use ottla_metadata::{ClusterImage, ClusterRecord, JobKind, MetadataRecord};
 use ottla_tier_format::cut_runs;
 
-/// The most runs in one record.
+/// The maximum number of runs in one metadata record.
 const RUNS_AT_ONCE: usize = 20_000;
 
-/// What an adoption works from.
+/// The inputs of an adoption.
 pub struct AdoptionSources<'a> {
     pub own: &'a ClusterImage,
     pub newer: Option<&'a ClusterImage>,
     pub scope: AdoptionScope,
-    /// The packs that the indexes list, of `newer` if there is one.
+    /// The packs listed by the indexes of `newer` or, if there is no newer image, of this cluster.
     pub indexed: &'a BTreeSet<PackId>,
     /// True if the bucket has the pack.
     pub exists: &'a (dyn Fn(PackId) -> bool + Sync),
     pub maintainer: BrokerId,
-    /// The offsets that it has of a partition.
+    /// Returns the offset range of a partition that this broker has locally.
     pub local: &'a (dyn Fn(TopicIdPartition) -> Option<Range<Offset>> + Sync),
 }
 
-/// A log. Its span and its runs cover `start..end`.
+/// The desired state of one log. Its span and its runs together cover `start..end`.
 #[derive(Clone, Default, PartialEq)]
 struct WantedLog {
     start: Offset,
@@ -75,7 +76,7 @@ impl WantedLog {
         self
     }
 
-    /// The part below `end`, which lies after its start.
+    /// Truncates the log to the part below `end`, which must be after its start.
     fn cut(mut self, end: Offset) -> WantedLog {
         self.end = end;
         self.runs = cut_runs(&self.runs, end);
@@ -86,7 +87,8 @@ impl WantedLog {
         self
     }
 
-    /// Adds the offsets before its start that `own` has: a restore undoes a deletion that came after the backup.
+    /// Prepends the offsets that `own` has before this log's start, because a restore undoes any deletion made after
+    /// the backup.
     fn undeleted(mut self, own: WantedLog) -> WantedLog {
         if self.span.is_some() || own.start >= self.start {
             return self.raise_start(own.start);
@@ -99,7 +101,8 @@ impl WantedLog {
         self
     }
 
-    /// Deals with the runs whose packs do not exist: the log ends before them if this broker can upload them again.
+    /// Handles the runs whose packs do not exist. If this broker can upload them again, the log is truncated to end
+    /// before them.
     fn settle_losses(&mut self, sources: &AdoptionSources<'_>, id: TopicIdPartition) {
         let newer = sources.newer.filter(|_| sources.scope.extends()).and_then(|newer| newer.tier.tiered(id));
         let local = (sources.local)(id);
@@ -120,7 +123,7 @@ impl WantedLog {
                 self.runs.retain(|run| run.to > self.start);
             }
         }
-        // The leader keeps what is marked like this on its disk.
+        // The leader keeps the records of runs that are marked as missing on its disk.
         self.runs
             .iter_mut()
             .filter(|run| is_only_local(run))
@@ -131,7 +134,8 @@ impl WantedLog {
         }
     }
 
-    /// The same offsets without indexes: what only those name counts as missing, and so does a pack that they list.
+    /// The same offsets without indexes. Offsets that only the indexes cover are marked as missing, and so are runs in
+    /// a pack that the indexes list.
     fn without_indexes(mut self, indexed: &BTreeSet<PackId>) -> WantedLog {
         let listed = self.runs.iter_mut().filter(|run| indexed.contains(&run.pack));
         listed.for_each(|run| *run = missing_run(run.from..run.to, Some(run)));
@@ -144,7 +148,7 @@ impl WantedLog {
 }
 
 impl WantedManifest {
-    /// What the images say, before the tables of packs are looked at.
+    /// Builds the manifest from the metadata images alone, before the tables of packs are read.
     pub fn of(sources: &AdoptionSources<'_>) -> WantedManifest {
         let AdoptionSources { own, newer, scope, .. } = *sources;
         let indexes = indexes_of(&newer.unwrap_or(own).tier).summaries().filter(|_| !scope.is_rebuild());
@@ -170,7 +174,7 @@ impl WantedManifest {
         self.logs.values().flat_map(|log| &log.runs).any(|run| !(sources.exists)(run.pack))
     }
 
-    /// Replaces missing runs, and extends the logs, with `found` ones. Returns the ranges that stay missing.
+    /// Uses the `found` runs to replace missing runs and extend the logs. Returns the ranges that are still missing.
     pub fn complete(
         &mut self,
         sources: &AdoptionSources<'_>,
@@ -227,7 +231,7 @@ impl WantedManifest {
         self.logs.get(&(RemoteKind::Tiered, id)).map(|log| log.start)
     }
 
-    /// The records that make this the manifest of the cluster, in groups that each leave it consistent.
+    /// The metadata records that make this the cluster's manifest, in groups that each leave the manifest consistent.
     pub fn records(&self, sources: &AdoptionSources<'_>, found: &FoundRuns) -> Vec<Vec<ClusterRecord>> {
         let own = &sources.own.tier;
         let packs = self.packs(sources, found);
@@ -243,12 +247,12 @@ impl WantedManifest {
             old.summaries().map(|(at, it)| (at, it.place)).eq(self.indexes.iter().map(|(at, it)| (*at, it.place)));
         if !is_same {
             let gone = old.summaries().filter(|(at, _)| !self.indexes.contains_key(at)).map(|(at, _)| (at, None));
-            // Spans may have been cut or left out.
+            // Spans may have been truncated or omitted.
             let new = self.indexes.iter().map(|(at, it)| (*at, Some(IndexSummary { removals: SPANS_CUT, ..*it })));
             let record = |(number, summary)| ClusterRecord::TierIndex(IndexRecord::Index { number, summary });
             groups.push(gone.chain(new).map(record).collect());
         }
-        // A pack that was begun here may have been committed there.
+        // A pack that was begun in this cluster's image may have been committed in the newer one.
         let is_committed = |id: &PackId| {
             let mut known = sources.newer.into_iter().map(|it| &it.tier).chain([own]).filter_map(|it| it.pack(*id));
             sources.indexed.contains(id) || known.any(|pack| pack.state == PackState::Committed)
@@ -329,14 +333,15 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
     let common = own.end.min(newer.end);
     let epochs = own.epoch_of(common - 1).zip(newer.epoch_of(common - 1));
     let mut log = as_it_is(own);
-    // Beyond the restore point, the own runs stay.
+    // Beyond the restore point, this cluster's own runs are kept.
     let across = log.runs.iter().find(|run| run.from < common && common < run.to && (sources.exists)(run.pack));
     let end = across.map_or(common, |run| run.from);
     let agrees = log.start < end && newer.start < end && epochs.is_none_or(|(one, other)| one == other);
     if agrees && log.runs.iter().any(|run| !(sources.exists)(run.pack)) {
         let mut taken = newer.cut(end);
         if taken.span.is_none() && log.start < taken.start {
-            // What the owner has deleted since is served as long as its packs, or the local log, have it.
+            // Records that the owner has since deleted are served for as long as their packs or the local log have
+            // them.
             let earlier = cut_runs(&log.runs, taken.runs_from());
             taken.start = log.start;
             taken.runs = [earlier, taken.runs].concat();
@@ -350,7 +355,8 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
     Some(log.raise_start(start))
 }
 
-/// A copy is of use only if all its packs exist. The leader replaces it if it differs from the log.
+/// Chooses the bucket's copy of a compacted or internal log. A copy is usable only if all its packs exist. The leader
+/// replaces it if it differs from the log.
 fn copied_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
     let newer = sources.newer.filter(|_| sources.scope != AdoptionScope::OwnOffsets);
     let is_whole =

@@ -1,4 +1,4 @@
-//! ACLs as people write and read them, and their creation and removal.
+//! Parses, formats, creates and deletes ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use ottla_security::acl::{
 };
 use ottla_security::roles::{GROUP, MEMBERS, REDPANDA_ROLE, ROLE, USER, check_acl};
 
-/// Finds every ACL.
+/// A filter that matches every ACL.
 pub const ALL_ACLS: AclFilter = AclFilter::ALL;
 
-/// The ACLs that differ only in their operation: one row of a table.
+/// ACLs that differ only in their operation, shown as one table row.
 #[derive(Clone, Debug)]
 pub struct AclGrant {
     pub principal: String,
@@ -39,7 +39,7 @@ pub struct AclRecord<'a> {
 }
 
 impl AclGrant {
-    /// `read, describe`.
+    /// The operations as a list, such as `read, describe`.
     pub fn operation_words(&self) -> String {
         self.operations.iter().map(|operation| operation_word(*operation)).collect::<Vec<_>>().join(", ")
     }
@@ -59,7 +59,7 @@ impl<'a> From<&'a Acl> for AclRecord<'a> {
     }
 }
 
-/// Creates ACLs; one that exists is no error. Returns once a broker lists them.
+/// Creates ACLs; an existing ACL is not an error. Returns once a broker lists them.
 pub async fn add_acls(client: &KafkaClient, acls: &[Acl]) -> Result<(), AccessError> {
     client.create_acls(acls).await?;
     becomes_visible(client, || are_listed(client, acls, true)).await;
@@ -78,14 +78,14 @@ async fn are_listed(client: &KafkaClient, acls: &[Acl], expected: bool) -> Resul
     Ok(acls.iter().all(|acl| listed.contains(acl) == expected))
 }
 
-/// Finds the ACLs of one pattern.
+/// A filter that matches the ACLs of one resource pattern.
 pub fn pattern_filter(pattern: &ResourcePattern) -> AclFilter {
     let resource_type = Some(pattern.resource_type);
     let name = Some(pattern.name.clone());
     AclFilter { resource_type, name, name_match: NameMatch::Exactly(pattern.pattern_type), ..ALL_ACLS }
 }
 
-/// Finds this ACL alone.
+/// A filter that matches only this ACL.
 pub fn exact_filter(acl: &Acl) -> AclFilter {
     AclFilter::exactly(acl)
 }
@@ -102,7 +102,7 @@ pub fn allowing(principal: &str, operation: Operation, pattern: &ResourcePattern
     Acl { pattern: pattern.clone(), rule }
 }
 
-/// By principal and resource; denials first.
+/// Groups ACLs by principal and resource, with denials first.
 pub fn grants_of<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<AclGrant> {
     let mut rows: BTreeMap<_, BTreeSet<Operation>> = BTreeMap::new();
     for Acl { pattern, rule } in acls {
@@ -118,7 +118,7 @@ pub fn grants_of<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<AclGrant> {
     grants.collect()
 }
 
-/// Refuses an ACL that a broker would store, and that would not do what it seems to say.
+/// Rejects an ACL that a broker would store, but that would not have the effect it appears to have.
 pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
     let Acl { pattern, rule: AclRule { principal, operation, .. } } = acl;
     let Some((kind, _)) = principal.split_once(':').filter(|(kind, name)| !kind.is_empty() && !name.is_empty()) else {
@@ -151,7 +151,7 @@ pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
     }
 }
 
-/// The host of an ACL as a broker compares it: `*`, an address as Java writes it, or a range.
+/// Normalizes an ACL's host to the form that a broker compares: `*`, an address in Java's format, or a CIDR range.
 pub fn parse_host(text: &str) -> Result<String, String> {
     match text.parse() {
         Ok(address) => Ok(java_address(address)),
@@ -160,7 +160,7 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Reads `describe-configs`, `DescribeConfigs` or `DESCRIBE_CONFIGS`.
+/// Parses an operation written as `describe-configs`, `DescribeConfigs` or `DESCRIBE_CONFIGS`.
 pub fn parse_operation(text: &str) -> Result<Operation, String> {
     let letters = |text: &str| text.trim().replace(['-', '_'], "").to_ascii_uppercase();
     let mut all = Operation::ALL_VALUES.iter().copied();
@@ -169,17 +169,17 @@ pub fn parse_operation(text: &str) -> Result<Operation, String> {
         .ok_or_else(|| format!("unknown operation: expected one of {}", words.join(", ")))
 }
 
-/// `describe-configs`.
+/// The display name of an operation, such as `describe-configs`.
 pub fn operation_word(operation: Operation) -> String {
     operation.name().to_ascii_lowercase().replace('_', "-")
 }
 
-/// `transactional id`.
+/// The display name of a resource type, such as `transactional id`.
 pub fn resource_word(resource_type: ResourceType) -> String {
     resource_type.name().to_ascii_lowercase().replace('_', " ")
 }
 
-/// `topic orders`, `topics with prefix sales-`, `all topics`, `the cluster`.
+/// Describes a resource pattern: `topic orders`, `topics with prefix sales-`, `all topics` or `the cluster`.
 pub fn resource_phrase(ResourcePattern { resource_type, pattern_type, name }: &ResourcePattern) -> String {
     let word = resource_word(*resource_type);
     match pattern_type {

@@ -1,9 +1,9 @@
-//! The error of everything about users, roles and ACLs.
+//! The error type for operations on users, roles and ACLs.
 
 use ottla_base::error::ErrorCode;
 use ottla_client::ClientError;
 
-/// Why users, roles or ACLs were not read or changed. The texts are sentences without their full stop.
+/// Why users, roles or ACLs could not be read or changed. Messages are sentences without a final period.
 #[derive(Debug)]
 pub enum AccessError {
     NoAuthorizer,

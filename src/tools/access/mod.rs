@@ -1,6 +1,6 @@
-//! Users, roles and ACLs, as the commands and the console manage them.
+//! Management of users, roles and ACLs, shared by the CLI and the console.
 //!
-//! Invariant: every change is one of Kafka's requests for ACLs or SCRAM credentials, which the broker authorizes.
+//! Invariant: every change is a standard Kafka ACL or SCRAM credential request, which the broker authorizes.
 
 mod acls;
 mod error;

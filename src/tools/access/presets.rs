@@ -1,7 +1,8 @@
-//! The usual roles, as the ACLs that they need. Pure.
+//! Presets for common roles, defined by the ACLs that they need. Pure.
 //!
-//! A preset only writes ACLs: the role does not remember it. The subjects of the schema registry have the ACLs of their
-//! topics. No preset has `ClusterAction` or a right on delegation tokens, with which a client can act as another.
+//! A preset only writes ACLs; the role does not record which preset created it. Schema registry subjects use the ACLs
+//! of their topics. No preset grants `ClusterAction` or a permission on delegation tokens, because those let a client
+//! impersonate another.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +13,14 @@ use ottla_security::acl::Operation::{
 use ottla_security::acl::{Acl, PatternType, ResourcePattern, ResourceType, WILDCARD};
 use ottla_security::roles::{ROLE, check_role_name};
 
-/// The rights of one kind of role.
+/// The permissions of one kind of role.
 #[derive(Debug)]
 pub struct RolePreset {
     pub name: &'static str,
-    /// Those with capitals are Confluent's.
+    /// Alternative names. The capitalized ones are Confluent's role names.
     pub aliases: &'static [&'static str],
     pub summary: &'static str,
-    /// The resources that a role must name. None: it has its rights on all resources.
+    /// The resource types that a role must specify. If empty, its permissions apply to all resources.
     needs: &'static [ResourceType],
     topics: &'static [Operation],
     groups: &'static [Operation],
@@ -27,12 +28,12 @@ pub struct RolePreset {
     cluster: &'static [Operation],
 }
 
-/// The resources that a role is for.
+/// The resources that a role applies to.
 #[derive(Default, Debug)]
 pub struct RoleScope {
-    /// Each stands for the topics, groups and transactional ids that begin with it.
+    /// Each prefix matches the topics, groups and transactional IDs that start with it.
     pub prefixes: Vec<String>,
-    /// `*` stands for all of a type.
+    /// Literal resource names. `*` matches all resources of a type.
     pub names: Vec<(ResourceType, String)>,
 }
 
@@ -130,7 +131,8 @@ pub const PRESETS: &[RolePreset] = &[
 ];
 
 impl RolePreset {
-    /// The preset with this name or alias. Case counts: Confluent's `Operator` may do far less than `operator`.
+    /// The preset with this name or alias. Case-sensitive, because Confluent's `Operator` has far fewer permissions
+    /// than `operator`.
     pub fn named(name: &str) -> Result<&'static RolePreset, String> {
         PRESETS.iter().find(|preset| preset.name == name || preset.aliases.contains(&name)).ok_or_else(|| {
             let names: Vec<&str> = PRESETS.iter().map(|preset| preset.name).collect();
@@ -138,12 +140,12 @@ impl RolePreset {
         })
     }
 
-    /// True if a role of this preset is for the whole cluster, and names no resources.
+    /// True if a role of this preset applies to the whole cluster and takes no resource names.
     pub fn is_cluster_wide(&self) -> bool {
         self.needs.is_empty()
     }
 
-    /// The operations that it allows, by the type of resource.
+    /// The operations that the preset allows, by resource type.
     pub fn rights(&self) -> [(ResourceType, &'static [Operation]); 4] {
         [
             (ResourceType::Topic, self.topics),
@@ -153,7 +155,7 @@ impl RolePreset {
         ]
     }
 
-    /// The ACLs of a role. A scope that lacks something, or has something that would be ignored, is refused.
+    /// The ACLs of a role. Rejects a scope that lacks a required resource, or has one that would be ignored.
     pub fn acls(&self, role: &str, scope: &RoleScope) -> Result<BTreeSet<Acl>, String> {
         check_role_name(role)?;
         let preset = self.name;

@@ -1,10 +1,10 @@
-//! The wait between a change at the controller and the moment when a broker shows it.
+//! Waits for a change to propagate from the controller to a broker.
 
 use std::time::Duration;
 
 use ottla_client::{ClientError, KafkaClient, RetryPolicy};
 
-/// How long a change may take to reach the broker that is asked next.
+/// How long a change may take to reach the broker that is queried next.
 const PROPAGATION: RetryPolicy = RetryPolicy {
     backoff_min: Duration::from_millis(10),
     backoff_max: Duration::from_millis(200),
@@ -12,13 +12,13 @@ const PROPAGATION: RetryPolicy = RetryPolicy {
     ..RetryPolicy::DEFAULT
 };
 
-/// Waits until a broker shows a change that the controller has made. False if none has in time.
+/// Waits until a change made by the controller is visible on a broker. Returns false on timeout.
 pub(crate) async fn becomes_visible<F>(client: &KafkaClient, look: impl Fn() -> F) -> bool
 where
     F: Future<Output = Result<bool, ClientError>>,
 {
     let mut backoff = PROPAGATION.begin(client.env());
-    // The change may have taken away the right to look.
+    // The change itself may have revoked the permission to check it.
     while !look().await.unwrap_or(true) {
         if !backoff.wait().await {
             return false;

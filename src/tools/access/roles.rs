@@ -1,6 +1,7 @@
-//! Roles, read from the ACLs of a cluster and changed through them.
+//! Roles, which are derived from a cluster's ACLs and modified through them.
 //!
-//! Invariant: a role exists while an ACL names it. A member that does not count is never reported as one.
+//! Invariants: a role exists as long as an ACL refers to it. A membership that is not in effect is never reported as
+//! effective.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +18,12 @@ use ottla_security::roles::{GROUP, MEMBERS, RoleMembership, USER, role_of};
 const NO_ROLES: &str =
     "Access control roles have no effect on this broker, because it runs Kafka or an earlier version of Ottla";
 
-/// The ACLs of a cluster, and the roles that they make.
+/// The ACLs of a cluster, and the roles that they define.
 #[derive(Debug)]
 pub struct ClusterAccess {
     pub acls: Vec<Acl>,
     pub roles: BTreeMap<String, RoleDescription>,
-    /// `None` if the broker knows no roles.
+    /// `None` if the broker does not support roles.
     pub facts: Option<RoleDetails>,
 }
 
@@ -31,18 +32,18 @@ pub struct RoleDescription {
     pub name: String,
     /// Principals such as `User:alice`.
     pub members: Vec<String>,
-    /// Members that do not count, because a release without roles has stored them.
+    /// Members whose membership has no effect, because it was stored by a release without role support.
     pub dormant: Vec<String>,
     pub acls: Vec<Acl>,
 }
 
-/// `User:alice` for `alice`; a text with a colon names its type itself.
+/// Converts `alice` to `User:alice`. Text that contains a colon already has a principal type.
 pub fn member_principal(text: &str) -> String {
     if text.contains(':') { text.to_owned() } else { format!("{USER}:{text}") }
 }
 
 impl ClusterAccess {
-    /// Needs Describe on the cluster. The facts tell of `principal`, if there is one.
+    /// Reads the ACLs and roles, and the role status of `principal` if one is given. Requires Describe on the cluster.
     pub async fn read(client: &KafkaClient, principal: Option<&str>) -> Result<ClusterAccess, AccessError> {
         let mut acls = client.describe_acls(&ALL_ACLS).await?;
         acls.sort_unstable();
@@ -57,7 +58,7 @@ impl ClusterAccess {
         self.roles.get(name).ok_or_else(|| AccessError::NotFound(format!("Role '{name}' does not exist")))
     }
 
-    /// Why roles may not do what they seem to say: sentences without their full stop.
+    /// Reasons why roles may not have their apparent effect, as sentences without a final period.
     pub fn warnings(&self) -> Vec<String> {
         let Some(facts) = &self.facts else { return vec![NO_ROLES.into()] };
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
@@ -75,7 +76,7 @@ impl ClusterAccess {
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()
     }
 
-    /// What an administrator must know before a role is created, where new ACLs can take rights from other clients.
+    /// The warning to show before creating a role, if new ACLs can revoke other clients' access.
     pub fn closing_warning(&self) -> Option<&'static str> {
         self.facts.as_ref()?.allows_without_acl.then_some(
             "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. Creating this \
@@ -83,7 +84,8 @@ impl ClusterAccess {
         )
     }
 
-    /// Gives a role its ACLs. A role that exists with other ACLs is refused, unless it is to be `extended`.
+    /// Creates the ACLs of a role. Rejects a role that already exists with different ACLs, unless it is to be
+    /// `extended`.
     pub async fn create_role(
         &self,
         client: &KafkaClient,
@@ -101,14 +103,14 @@ impl ClusterAccess {
         add_acls(client, &Vec::from_iter(acls.iter().cloned())).await
     }
 
-    /// Deletes the rights and the members of a role at once. Returns their ACLs.
+    /// Deletes a role's permissions and memberships together. Returns the deleted ACLs.
     pub async fn delete_role(&self, client: &KafkaClient, name: &str) -> Result<Vec<Acl>, AccessError> {
         self.role(name)?;
         let its = self.acls.iter().filter(|acl| role_named_by(&acl.rule.principal) == Some(name));
         remove_acls(client, &Vec::from_iter(its.cloned())).await
     }
 
-    /// Makes members of a role that exists. Returns once a broker says that they count.
+    /// Adds members to an existing role. Returns once a broker reports that the memberships are in effect.
     pub async fn assign(&self, client: &KafkaClient, role: &str, members: &[String]) -> Result<(), AccessError> {
         self.check_support()?;
         self.role(role)?;
@@ -127,7 +129,7 @@ impl ClusterAccess {
         Ok(())
     }
 
-    /// Takes members out of a role. If one is no member, nothing changes.
+    /// Removes members from a role. If any of them is not a member, nothing changes.
     pub async fn unassign(&self, client: &KafkaClient, role: &str, members: &[String]) -> Result<(), AccessError> {
         let described = self.role(role)?;
         if let Some(stranger) = members.iter().find(|member| !described.lists(member)) {
@@ -142,7 +144,7 @@ impl ClusterAccess {
 }
 
 impl RoleDescription {
-    /// True for a member, whether it counts or not.
+    /// True if `member` is listed in the role, whether or not the membership is in effect.
     pub fn lists(&self, member: &str) -> bool {
         self.members.iter().chain(&self.dormant).any(|listed| listed == member)
     }
@@ -153,7 +155,7 @@ fn membership_acls(role: &str, members: &[String]) -> Result<Vec<Acl>, AccessErr
     acls.collect::<Result<_, _>>().map_err(AccessError::Invalid)
 }
 
-/// The role whose rights or members the ACLs of this principal are.
+/// The role whose permissions or memberships are stored in ACLs with this principal.
 fn role_named_by(principal: &str) -> Option<&str> {
     role_of(principal).or_else(|| principal.strip_prefix(MEMBERS)?.strip_prefix(':'))
 }

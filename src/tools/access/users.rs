@@ -1,6 +1,7 @@
-//! Users: their passwords of SCRAM, their roles, and all ACLs that apply to one of them.
+//! Users: their SCRAM credentials, their roles, and the ACLs that apply to them.
 //!
-//! A user that logs in another way has no entry in the cluster. It is known here only by its ACLs and roles.
+//! A user that authenticates with another mechanism has no entry in the cluster, and is known only through its ACLs and
+//! roles.
 
 use std::collections::BTreeMap;
 
@@ -20,26 +21,26 @@ use ottla_security::scram::{ITERATIONS_MIN, ScramMechanism};
 #[derive(Default, Debug, Serialize)]
 pub struct UserOverview {
     pub name: String,
-    /// The mechanisms for which it has a password.
+    /// The SCRAM mechanisms for which the user has credentials.
     pub mechanisms: Vec<&'static str>,
     pub roles: Vec<String>,
-    /// How many ACLs name the user itself.
+    /// The number of ACLs that name the user directly.
     pub own_acls: usize,
 }
 
-/// What one user may do, apart from the groups that its token may name.
+/// The permissions of one user, excluding those from the groups that its token may list.
 #[derive(Default, Debug)]
 pub struct UserPermissions {
     pub user: UserOverview,
     pub has_authorizer: bool,
     pub is_super_user: bool,
-    /// Its own, those of its roles, and those of `User:*`.
+    /// The user's own ACLs, those of its roles, and those of `User:*`.
     pub acls: Vec<Acl>,
-    /// Its own ACLs, and those that make it a member: what a new user of this name would inherit.
+    /// The user's own ACLs and its role membership ACLs, which a new user with the same name would inherit.
     pub inherited_acls: Vec<Acl>,
 }
 
-/// Every user that has a password, a role or an ACL, by name. Needs Describe on the cluster.
+/// Lists every user that has a password, a role or an ACL, sorted by name. Requires Describe on the cluster.
 pub async fn list_users(client: &KafkaClient) -> Result<Vec<UserOverview>, AccessError> {
     let mut users: BTreeMap<String, UserOverview> = BTreeMap::new();
     for user in client.describe_users(None).await? {
@@ -60,7 +61,8 @@ pub async fn list_users(client: &KafkaClient) -> Result<Vec<UserOverview>, Acces
 }
 
 impl UserPermissions {
-    /// Answers for every name, because a user may come from a certificate, a token or the settings.
+    /// Reads a user's permissions. Accepts any name, because a user may come from a certificate, a token or the
+    /// configuration.
     pub async fn read(client: &KafkaClient, name: &str) -> Result<UserPermissions, AccessError> {
         let principal = format!("{USER}:{name}");
         let mechanisms = credentials(client, name).await?.iter().map(|(mechanism, _)| mechanism.name()).collect();
@@ -84,8 +86,9 @@ impl UserPermissions {
     }
 }
 
-/// Gives a user a password, and returns true if it had none. A new user gets it for both mechanisms. Another user gets
-/// it for all that it has, so that the old password ends. `must_be_new` refuses a user that has a password.
+/// Sets a user's password, and returns true if it had none. A new user gets credentials for both SCRAM mechanisms. For
+/// an existing user, all existing credentials are replaced, so that the old password stops working. With `must_be_new`,
+/// a user that already has a password is rejected.
 pub async fn set_password(
     client: &KafkaClient,
     name: &str,
@@ -119,7 +122,7 @@ pub async fn set_password(
     Ok(is_new)
 }
 
-/// Deletes the passwords of a user, and then `acls`.
+/// Deletes a user's SCRAM credentials, and then `acls`.
 pub async fn delete_user(client: &KafkaClient, name: &str, acls: &[Acl]) -> Result<(), AccessError> {
     let credentials = credentials(client, name).await?;
     if credentials.is_empty() && acls.is_empty() {

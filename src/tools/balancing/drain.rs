@@ -1,4 +1,4 @@
-//! What a report says of the brokers that are to leave: whether they can, and how far they are. Pure.
+//! Determines from a balancing report whether brokers can be drained, and how far the drain has progressed. Pure.
 
 use std::collections::BTreeSet;
 
@@ -7,32 +7,32 @@ use super::words::{named, subject};
 use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle};
 use ottla_client::QuorumDescription;
 
-/// The nodes that a user has named, each once and by id.
+/// The nodes that the user asked to drain or remove, deduplicated and sorted by ID.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Leavers {
-    /// Those that are registered, or have replicas.
+    /// The nodes that are registered as brokers or host replicas.
     pub brokers: Vec<i32>,
-    /// Those that vote, if they are to be removed. A controller without a broker is only here.
+    /// The quorum voters, if the nodes are to be removed. A controller-only node appears only here.
     pub voters: Vec<i32>,
-    /// Those that are neither.
+    /// The nodes that are neither brokers nor voters.
     pub absent: Vec<i32>,
 }
 
-/// How far the drain of some brokers is.
+/// The progress of a drain.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DrainStanding {
-    /// Something moves, or waits for what ends by itself.
+    /// Replicas are moving, or are waiting on a temporary obstacle.
     Moving,
-    /// The brokers have no replicas, and the rest of the plan is done too.
+    /// The brokers have no replicas, and the rest of the plan is complete too.
     Empty,
-    /// All that can be done is done, and these obstacles stay.
+    /// All possible moves are complete, and these obstacles remain.
     Stuck(Vec<Obstacle>),
     /// These brokers are not draining any more.
     Cancelled(Vec<i32>),
 }
 
 impl Leavers {
-    /// The brokers of a drain. An id that is no broker is refused.
+    /// Selects the brokers to drain. Rejects an ID that is not a broker.
     pub fn to_drain(ids: &[i32], report: &BalancingReport) -> Result<Leavers, BalancingError> {
         let leavers = Leavers::sorted(ids, report, &[]);
         if leavers.absent.is_empty() {
@@ -43,7 +43,7 @@ impl Leavers {
         Err(BalancingError::NotFound(format!("{absent} not in this cluster, which has {}", named("broker", &known))))
     }
 
-    /// The nodes of a drain that ends with their removal. A voter that the quorum cannot lose is refused.
+    /// Selects the nodes to drain and then remove. Rejects a voter that cannot be removed from the quorum.
     pub fn to_remove(
         ids: &[i32],
         report: &BalancingReport,
@@ -74,7 +74,8 @@ impl Leavers {
         report.obstacles.iter().filter(|obstacle| is_own(obstacle) && !obstacle.is_passing).cloned().collect()
     }
 
-    /// `report` is from after the request. A broker that it lacks is unregistered and empty.
+    /// The progress of the drain. `report` must be newer than the drain request. A broker that is missing from it is
+    /// unregistered and empty.
     pub fn standing(&self, report: &BalancingReport) -> DrainStanding {
         let own = || report.brokers.iter().filter(|broker| self.brokers.contains(&broker.id) && is_present(broker));
         let cancelled = Vec::from_iter(own().filter(|broker| !broker.is_draining).map(|broker| broker.id));

@@ -1,9 +1,9 @@
-//! The error of everything about draining and balancing. Pure.
+//! The error type for draining and balancing. Pure.
 
 use ottla_base::error::ErrorCode;
 use ottla_client::ClientError;
 
-/// Why nothing was planned, ordered or removed. The texts are sentences without their full stop.
+/// Why planning, starting a job or removing a node failed. Messages are sentences without a final period.
 #[derive(Debug)]
 pub enum BalancingError {
     NotFound(String),

@@ -1,4 +1,4 @@
-//! Asks the active controller for its plan: once, or until the work has come to an end.
+//! Queries the active controller's balancing plan, either once or repeatedly until the work ends.
 
 use std::time::Duration;
 
@@ -7,21 +7,23 @@ use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, is_retriable};
 
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The controller plans afresh for each question, so the pause is this many times as long as the answer took.
+/// The controller recomputes the plan for each request, so the pause between polls is this multiple of the response
+/// time.
 const PAUSE_FACTOR: u32 = 5;
-/// An answer that has waited for an election says nothing of the cost of a plan.
+/// Caps the pause, because a response delayed by an election does not reflect the cost of planning.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// An election takes less, and is not worth a word.
+/// Retries silently for longer than an election takes, since an election is not worth reporting.
 const QUIET_RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5), ..RetryPolicy::DEFAULT };
-/// A cluster that gives no answer for so long is not waited for.
+/// Polling gives up if the cluster does not respond for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
-/// The work as it is, or as it would be with the requests of `inquiry`.
+/// Reports the current plan, or the plan that would result from the requests in `inquiry`.
 pub async fn report(client: &KafkaClient, request: &BalancingRequest) -> Result<BalancingReport, BalancingError> {
     Ok(client.ask(Destination::Any, request).await?)
 }
 
-/// Returns the first report for which `is_over` holds. `show` gets those before it, and the errors that are retried.
+/// Polls until `is_over` holds for a report, and returns that report. `show` receives the earlier reports and the
+/// errors that are retried.
 pub async fn follow(
     client: &KafkaClient,
     is_over: impl Fn(&BalancingReport) -> bool,

@@ -1,7 +1,8 @@
-//! Draining and balancing, as a client requests and follows them. The active controller plans and moves.
+//! The client side of draining and balancing: starts jobs and follows their progress. The active controller plans and
+//! moves the replicas.
 //!
-//! A request is a setting of the cluster, so it outlasts the client that gave it. Invariant: every request can be
-//! repeated after a lost response, and every command after an interruption.
+//! A request is stored as a cluster setting, so it outlives the client that made it. Invariant: every request can be
+//! retried after a lost response, and every command after an interruption.
 
 mod drain;
 mod error;

@@ -1,11 +1,11 @@
-//! The throttle of moves: as people write it, and the time that a plan takes at it. Pure.
+//! Parses the throttle for replica moves, and estimates how long a plan takes at that rate. Pure.
 
 use std::collections::BTreeSet;
 
 use crate::quantities::parse_size_per_second;
 use ottla_admin::balancing::BalancingReport;
 
-/// Bytes per second, from `50000`, `20MB`, `1.5 GiB/s` or `20Mi`, in any case.
+/// Parses a rate such as `50000`, `20MB`, `1.5 GiB/s` or `20Mi` into bytes per second, ignoring case.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     match parse_size_per_second(text) {
         None => Err("expected bytes per second, such as 500KB, 20MB or 1.5GiB".into()),
@@ -14,7 +14,8 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
     }
 }
 
-/// The time that the copying takes if every leader sends, or every receiver receives, at the throttle all the while.
+/// The minimum copy time, assuming that every leader sends, or every receiver receives, continuously at the throttle
+/// rate.
 pub fn least_time_ms(report: &BalancingReport) -> i64 {
     let growing = report.brokers.iter().filter(|it| it.planned_replicas > it.replicas).map(|broker| broker.id);
     let moves = report.under_way.iter().chain(&report.planned);

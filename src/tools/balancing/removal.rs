@@ -1,7 +1,7 @@
-//! Takes drained nodes out of the cluster.
+//! Removes drained nodes from the cluster.
 //!
-//! Invariants: a voter goes only while most of the voters that stay answer. All voters go before any broker, so that a
-//! removal that was interrupted is finished by the next.
+//! Invariants: a voter is removed only while a majority of the remaining voters is reachable. All voters are removed
+//! before any broker, so that the next attempt can finish an interrupted removal.
 
 use super::drain::Leavers;
 use super::error::BalancingError;
@@ -11,15 +11,15 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_client::{ClientError, Destination, KafkaClient, QuorumDescription};
 
-/// Removes the voters, and unregisters the brokers, which must be draining and empty. `tell` gets a sentence for each
-/// step that is done.
+/// Removes the voters and unregisters the brokers, which must be draining and empty. `tell` receives a message for each
+/// completed step.
 pub async fn remove_nodes(
     client: &KafkaClient,
     leavers: &Leavers,
     mut tell: impl FnMut(String),
 ) -> Result<(), BalancingError> {
     for _ in &leavers.voters {
-        // A new leader has not heard of every voter yet, so a refusal is retried.
+        // A new leader has not heard from every voter yet, so a rejection is retried.
         let chosen =
             client.retry(|| async { next_voter(&leavers.voters, &client.describe_quorum(Destination::Any).await?) });
         if let Some((id, directory)) = chosen.await? {
@@ -34,7 +34,8 @@ pub async fn remove_nodes(
     Ok(())
 }
 
-/// Which of the `leaving` voters goes next: silent ones first, and the leader last, which saves elections. Pure.
+/// Chooses which of the `leaving` voters to remove next: unreachable ones first, and the leader last to minimize
+/// elections. Pure.
 fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32, KafkaUuid)>, ClientError> {
     let voters = quorum.facts.members.iter().filter(|member| member.is_voter);
     let (going, staying): (Vec<&QuorumMemberStatus>, Vec<_>) = voters.partition(|voter| leaving.contains(&voter.node));

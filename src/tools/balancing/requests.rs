@@ -1,4 +1,5 @@
-//! The requests to the controller, which are settings of the cluster. Each change needs AlterConfigs on the cluster.
+//! Drain and balancing requests to the controller, which are stored as cluster settings. Each change requires
+//! AlterConfigs on the cluster.
 
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ use ottla_client::{ConfigChange, ConfigResource, KafkaClient, ListChange, RetryP
 use ottla_security::acl::Operation;
 
 const CLUSTER: &ConfigResource = &ConfigResource::BrokerDefaults;
-/// As long as a status waits for a node.
+/// The same as the per-node timeout of a status query.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The requests that are in force.
+/// The drain and balancing requests that are currently in effect.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct BalancingRequests {
     pub draining: Vec<i32>,
@@ -31,7 +32,8 @@ impl BalancingRequests {
         BalancingRequests { draining, is_running_once: report.is_running_once }
     }
 
-    /// As one broker knows them, which costs the controller nothing. `None` if it does not tell this client at once.
+    /// Reads the requests from one broker's settings, which puts no load on the controller. `None` if the broker does
+    /// not promptly return them to this client.
     pub async fn of_settings(client: &KafkaClient) -> Option<BalancingRequests> {
         let client = client.with_retries(RetryPolicy::NEVER).with_request_timeout(SETTINGS_TIMEOUT);
         client.may_on_cluster(Operation::DescribeConfigs).await.ok()?.then_some(())?;
@@ -42,7 +44,7 @@ impl BalancingRequests {
         Some(BalancingRequests { draining: draining.collect(), is_running_once })
     }
 
-    /// `Broker 4 is draining`; `None` if there is no request.
+    /// A summary such as `Broker 4 is draining`; `None` if there is no request.
     pub fn sentence(&self) -> Option<String> {
         match (self.draining.as_slice(), self.is_running_once) {
             ([], false) => None,
@@ -53,8 +55,8 @@ impl BalancingRequests {
     }
 }
 
-/// The plan of a run that gives every partition at least `factor` replicas. A factor that the brokers cannot hold is
-/// refused: it may be mistyped, and no run takes replicas away again.
+/// Plans a run that gives every partition at least `factor` replicas. Rejects a factor that exceeds the number of
+/// usable brokers: it may be a typo, and no later run reduces the replica count.
 pub async fn plan_run(
     client: &KafkaClient,
     factor: Option<u16>,
@@ -74,29 +76,29 @@ pub async fn plan_run(
     Ok(plan)
 }
 
-/// Starts one run. Without a `factor`, that of a run which is under way stays.
+/// Starts one balancing run. Without a `factor`, a run in progress keeps its own.
 pub async fn start_run(client: &KafkaClient, factor: Option<u16>) -> Result<(), BalancingError> {
     let changes = [Some(set(BALANCE_ONCE, true)), factor.map(|factor| set(BALANCE_ONCE_FACTOR, factor))];
     Ok(client.alter_configs(CLUSTER, &Vec::from_iter(changes.into_iter().flatten()), false).await?)
 }
 
-/// Ends the run and its moves.
+/// Cancels the balancing run and its moves.
 pub async fn cancel_run(client: &KafkaClient) -> Result<(), BalancingError> {
     let changes = [BALANCE_ONCE, BALANCE_ONCE_FACTOR].map(|name| ConfigChange { name: name.into(), value: None });
     Ok(client.alter_configs(CLUSTER, &changes, false).await?)
 }
 
-/// Has these brokers, at least one, drain beside those that do.
+/// Starts draining these brokers (at least one), in addition to those already draining.
 pub async fn start_drain(client: &KafkaClient, brokers: &[i32]) -> Result<(), BalancingError> {
     Ok(client.alter_list(CLUSTER, DRAIN_BROKERS, ListChange::Append, &id_list(brokers, ",")).await?)
 }
 
-/// Ends the drain of these brokers, and its moves.
+/// Cancels the drain of these brokers, and its moves.
 pub async fn cancel_drain(client: &KafkaClient, brokers: &[i32]) -> Result<(), BalancingError> {
     Ok(client.alter_list(CLUSTER, DRAIN_BROKERS, ListChange::Subtract, &id_list(brokers, ",")).await?)
 }
 
-/// Sets the throttle of all moves of the controller, those of later requests too.
+/// Sets the throttle for all moves that the controller makes, including those of later requests.
 pub async fn set_throttle(client: &KafkaClient, bytes_per_second: u64) -> Result<(), BalancingError> {
     Ok(client.alter_configs(CLUSTER, &[set(BALANCE_THROTTLE, bytes_per_second)], false).await?)
 }

@@ -1,15 +1,15 @@
-//! What commands and pages say of a report, in sentences without their last full stop. Pure.
+//! Formats a balancing report for the CLI and the console, as sentences without a final period. Pure.
 
 use super::rate::least_time_ms;
 use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 use ottla_base::phrases::{byte_size, counted, time_span};
 
-/// `1, 2, 3`, with the separator `", "`.
+/// Joins IDs: `1, 2, 3` for the separator `", "`.
 pub fn id_list(ids: &[i32], separator: &str) -> String {
     Vec::from_iter(ids.iter().map(i32::to_string)).join(separator)
 }
 
-/// `broker 4`, `brokers 3, 4 and 5`, `no broker`.
+/// A noun with its IDs: `broker 4`, `brokers 3, 4 and 5` or `no broker`.
 pub fn named(noun: &str, ids: &[i32]) -> String {
     match ids {
         [] => format!("no {noun}"),
@@ -18,12 +18,12 @@ pub fn named(noun: &str, ids: &[i32]) -> String {
     }
 }
 
-/// `Broker 4 is`, `Brokers 4 and 5 are`.
+/// The start of a sentence about brokers: `Broker 4 is` or `Brokers 4 and 5 are`.
 pub fn subject(ids: &[i32]) -> String {
     format!("{} {}", named("Broker", ids), if ids.len() == 1 { "is" } else { "are" })
 }
 
-/// `up`, `draining`, `down, drained`.
+/// The state of a broker, such as `up`, `draining` or `down, drained`.
 pub fn broker_state(broker: &BrokerBalance) -> String {
     let absence = match broker {
         BrokerBalance { is_registered: false, .. } => Some("unregistered"),
@@ -57,7 +57,7 @@ pub fn work_left(report: &BalancingReport) -> String {
     }
 }
 
-/// [`work_left`] for one line of a terminal.
+/// A shorter form of [`work_left`] that fits on one terminal line.
 pub fn progress(report: &BalancingReport) -> String {
     let left = counted(report.partitions_left, "partition");
     let moving = report.under_way.len();
@@ -69,12 +69,12 @@ pub fn progress(report: &BalancingReport) -> String {
     )
 }
 
-/// Why no move starts for now.
+/// Why reassignments are paused, if they are.
 pub fn rest(report: &BalancingReport) -> Option<String> {
     report.resting.as_ref().map(|why| format!("Reassignments are paused: {why}"))
 }
 
-/// Which partitions an obstacle holds.
+/// Describes which partitions an obstacle blocks.
 pub fn held(obstacle: &Obstacle) -> String {
     let partitions = match (&obstacle.example, obstacle.partitions.saturating_sub(1)) {
         (Some((topic, index)), 0) => format!("{topic}-{index}"),
@@ -88,7 +88,7 @@ pub fn held(obstacle: &Obstacle) -> String {
     }
 }
 
-/// Which partitions an obstacle holds, why, and what helps.
+/// Describes which partitions an obstacle blocks, the cause, and the remedy.
 pub fn obstacle(obstacle: &Obstacle) -> String {
     format!("{}. {}", held(obstacle), obstacle.text.trim_end_matches('.'))
 }

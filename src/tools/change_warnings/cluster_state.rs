@@ -1,6 +1,6 @@
-//! The planned changes by resource, and what has been read so far of the cluster that they apply to.
+//! The planned changes, grouped by resource, and the cluster state that has been loaded so far to check them.
 //!
-//! Invariant: a topic or broker that cannot be read is absent from these maps, which means unknown, not missing.
+//! Invariant: a topic or broker that cannot be read is absent from these maps. Absence means unknown, not nonexistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +21,10 @@ pub(super) const RETENTION_KEYS: [&str; 5] =
 
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// New values by the name of the setting. `None` removes the value.
+/// New values by setting name. `None` removes the value.
 pub(super) type AlteredSettings = BTreeMap<String, Option<String>>;
 
-/// Everything that is planned for one topic.
+/// All planned changes to one topic.
 #[derive(Default)]
 pub(super) struct PlannedTopic {
     pub is_created: bool,
@@ -33,7 +33,7 @@ pub(super) struct PlannedTopic {
     pub settings: AlteredSettings,
 }
 
-/// Everything that is planned.
+/// All planned changes.
 #[derive(Default)]
 pub(super) struct ChangeSet {
     pub topics: BTreeMap<String, PlannedTopic>,
@@ -42,7 +42,7 @@ pub(super) struct ChangeSet {
     pub brokers: BTreeMap<Option<BrokerId>, AlteredSettings>,
 }
 
-/// The values that one broker has for its settings, from all sources.
+/// The values of one broker's settings, from all sources.
 pub(super) struct BrokerValues {
     pub id: Option<BrokerId>,
     pub values: Vec<ConfigValue>,
@@ -175,7 +175,7 @@ impl BrokerValues {
         BrokerValues { id: None, values: configs.iter().flat_map(|config| config.synonyms.clone()).collect() }
     }
 
-    /// Empty without DescribeConfigs on the cluster.
+    /// Reads the values of all brokers. Returns none without the DescribeConfigs permission on the cluster.
     pub(super) async fn of_all(client: &KafkaClient) -> Vec<BrokerValues> {
         // A denied request would be logged as a security event.
         if client.may_on_cluster(Operation::DescribeConfigs).await != Ok(true) {
@@ -196,7 +196,7 @@ impl BrokerValues {
         Some(BrokerValues { id: Some(id), values: values.filter(is_needed).collect() })
     }
 
-    /// The value of `key` from its strongest source, once `plan` is applied.
+    /// The value of `key` from its highest-precedence source, once `plan` is applied.
     pub(super) fn value<'a>(&'a self, key: &str, plan: &'a ChangeSet) -> Option<&'a str> {
         let sources = [ConfigSource::Broker, ConfigSource::BrokerDefaults, ConfigSource::Static, ConfigSource::Default];
         sources.into_iter().find_map(|source| {

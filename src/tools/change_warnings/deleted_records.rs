@@ -24,7 +24,7 @@ const DAY_MS: i64 = 86_400_000;
 pub(super) struct StricterLimits {
     pub ms: Option<i64>,
     pub bytes: Option<u64>,
-    /// Compaction is enabled, or applies to younger records.
+    /// Compaction becomes enabled, or applies to more recent records.
     pub compacts: bool,
     pub tombstone_ms: Option<i64>,
     /// Tiering is disabled, and the tiered data is deleted.
@@ -177,7 +177,7 @@ async fn oversized_topics(client: &KafkaClient, topics: &BTreeMap<String, Strict
     effects
 }
 
-/// Estimates the records from their average size.
+/// Estimates the number of records above the size limit from the average record size.
 async fn oversized(client: &KafkaClient, topic: &str, limit: u64) -> (String, Effect) {
     let loads = client.partition_loads(topic).await.unwrap_or_default().partitions;
     let mut count = Count { checked_partitions: loads.len(), ..Count::default() };

@@ -1,9 +1,9 @@
-//! Warnings about changes that a broker accepts, but that delete records at once or leave a setting pointing at a topic
-//! that cannot serve it. The CLI, the console and `ottla apply` show them before they make the change.
+//! Warnings about changes that a broker accepts, but that immediately delete records or leave a setting pointing at an
+//! unusable topic. The CLI, the console and `ottla apply` show them before making the change.
 //!
-//! Invariants: nothing is changed, and no failure is returned: what cannot be checked is reported as unknown, so a
-//! missing permission never prevents a change. The changes of one call are judged together, as if all were applied.
-//! Topics are looked up in batches, except for the partition sizes that a lower `retention.bytes` needs.
+//! Invariants: nothing is changed, and no error is returned. Anything that cannot be checked is reported as unknown, so
+//! a missing permission never prevents a change. The changes of one call are evaluated together, as if all were
+//! applied. Topics are looked up in batches, except for the partition sizes that a lower `retention.bytes` needs.
 
 mod cluster_state;
 mod deleted_records;
@@ -21,11 +21,12 @@ use ottla_client::{KafkaClient, RetryPolicy};
 pub use retention::inherited_value;
 pub use warning::{ChangeWarning, PlannedChange, WarningKind};
 
-/// An offline partition delays a change by about this long, instead of by the client's minute of retries.
+/// An offline partition delays a change by about this long, instead of by the client's default minute of retries.
 const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(2), ..RetryPolicy::DEFAULT };
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The warnings about making all `changes`, the most serious first. Sends no request for changes that cannot have any.
+/// The warnings for applying all `changes`, the most serious first. Sends no request for changes that cannot cause a
+/// warning.
 pub fn change_warnings<'a>(client: &KafkaClient, changes: &'a [PlannedChange]) -> BoxFuture<'a, Vec<ChangeWarning>> {
     let client = client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT);
     Box::pin(async move {

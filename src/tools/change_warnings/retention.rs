@@ -13,7 +13,7 @@ use ottla_client::{ConfigDescription, ConfigSource, KafkaClient};
 use ottla_config::topic_row;
 use ottla_security::acl::Operation;
 
-/// What a topic's settings let the broker delete. `None` is no limit.
+/// The retention limits that follow from a topic's settings. `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct RetentionLimits {
     ms: Option<i64>,
@@ -104,7 +104,7 @@ fn unknown_default(cluster: &ClusterState, topic: &str) -> Option<ChangeWarning>
     Some(ChangeWarning::new(WarningKind::Unchecked, topic, problem, remedy))
 }
 
-/// The limits that become stricter on any broker. `None` if there is none, or the topic's settings are unknown.
+/// The limits that become stricter on any broker. `None` if there are none, or the topic's settings are unknown.
 fn stricter_limits(cluster: &ClusterState, topic: &str) -> Option<StricterLimits> {
     let configs = cluster.settings.get(topic)?;
     let own = [BrokerValues::of_topic(configs)];
@@ -130,7 +130,8 @@ fn stricter_limits(cluster: &ClusterState, topic: &str) -> Option<StricterLimits
     })
 }
 
-/// Covers new and empty topics too. A topic that loses records has the same hint in that warning.
+/// Warns about retention times that probably lack a unit, also for new and empty topics. A topic that loses records is
+/// skipped, because that warning has the same hint.
 fn implausible_retentions(cluster: &ClusterState, others: &[ChangeWarning]) -> Vec<ChangeWarning> {
     let losing = others.iter().filter(|other| other.kind == WarningKind::DeletesRecords);
     let losing = BTreeSet::from_iter(losing.map(|other| other.topic.as_str()));
@@ -157,7 +158,8 @@ fn changes_default(plan: &ChangeSet, key: &str) -> bool {
     topic_row(key).is_some_and(|row| row.synonyms.iter().any(|(name, _)| plan.changes_broker_setting(name)))
 }
 
-/// `None` if `broker` has only a topic's synonyms, which omit `log.retention.hours` and `log.retention.minutes`.
+/// The value that a topic inherits for `key`. `None` if `broker` has only a topic's synonyms, which omit
+/// `log.retention.hours` and `log.retention.minutes`.
 fn inherited(key: &str, broker: &BrokerValues, plan: &ChangeSet) -> Option<String> {
     let row = topic_row(key)?;
     let of_broker = row.synonyms.iter().find_map(|(name, unit_ms)| match (broker.value(name, plan)?, *unit_ms) {

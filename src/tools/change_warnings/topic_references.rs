@@ -1,7 +1,7 @@
-//! Checks the topics that settings name: the targets of delay topics, and the dead-letter topics of share groups.
+//! Checks the topics that settings refer to: the targets of delay topics, and the dead-letter topics of share groups.
 //!
-//! Invariant: a reference is checked only if the change touches one of its ends, so an existing fault elsewhere does
-//! not produce a warning.
+//! Invariant: a reference is checked only if the change affects its source or its target, so an existing problem
+//! elsewhere does not produce a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -159,7 +159,7 @@ fn check_dead_letter_topic(cluster: &ClusterState, group: &str, topic: &str) -> 
     }
 }
 
-/// Without a target, the waiting records of a delay topic are subject to retention.
+/// Warns if a delay topic has undelivered records, which become subject to retention once it has no target.
 async fn undelivered_records(client: &KafkaClient, topic: &str) -> Option<ChangeWarning> {
     let partitions = client.topic(topic).await.ok().flatten().map_or(0, |found| found.partitions.len());
     let waiting = match delay_overview(client, topic, partitions).await {
@@ -201,7 +201,8 @@ async fn dead_letter_topics(client: &KafkaClient, is_likely: bool) -> Result<BTr
     Ok(topics)
 }
 
-/// `None` for a broker that lacks the request, because it then lacks the feature too.
+/// The warning for a failed lookup. `None` if the broker does not support the request, because it then lacks the
+/// feature too.
 fn failed_lookup(what: &str, error: &ClientError) -> Option<ChangeWarning> {
     if error.lacks_facts() || matches!(error, ClientError::NoCommonVersion { .. }) {
         return None;
@@ -229,7 +230,8 @@ fn unchecked(topic: &str, role: &str) -> ChangeWarning {
     unchecked_reference(topic, format!("cannot check topic {topic}, {role}"), remedy)
 }
 
-/// No stored record is at risk, so a user who lacks a permission is not asked every time.
+/// A warning that needs no confirmation: no stored record is at risk, so a user who lacks a permission is not prompted
+/// every time.
 fn unchecked_reference(topic: &str, problem: String, remedy: &str) -> ChangeWarning {
     ChangeWarning { needs_confirmation: false, ..ChangeWarning::new(WarningKind::Unchecked, topic, problem, remedy) }
 }

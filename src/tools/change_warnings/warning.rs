@@ -4,7 +4,7 @@ use std::fmt;
 
 use ottla_client::{ConfigChange, ConfigResource, TopicPlan};
 
-/// A change that is about to be made. Values are as the broker takes them, without units.
+/// A change that is about to be made. Values are in the broker's format, without units.
 #[derive(Clone, Debug)]
 pub enum PlannedChange {
     /// Ignored if the topic already exists.
@@ -23,24 +23,25 @@ pub enum PlannedChange {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeWarning {
     pub kind: WarningKind,
-    /// The topic that loses records, or that is missing or cannot serve.
+    /// The topic that loses records, or that is missing or unusable.
     pub topic: String,
-    /// At most this many records are deleted at once. `None` if that is unknown, or the warning is not about records.
+    /// An upper bound on the records that are deleted immediately. `None` if that is unknown, or the warning is not
+    /// about records.
     pub records: Option<u64>,
-    /// Begins in lower case, names the topic, and has no final full stop. May contain text that clients chose.
+    /// Starts in lower case, names the topic, and has no final period. May contain client-supplied text.
     pub problem: String,
-    /// Sentences without the final full stop.
+    /// Suggested actions, as sentences without the final period.
     pub remedy: String,
-    /// True if a command on a terminal should ask before it makes the change.
+    /// True if an interactive command should ask for confirmation before making the change.
     pub needs_confirmation: bool,
 }
 
 /// What a [`ChangeWarning`] is about, the most serious first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum WarningKind {
-    /// Stored records are deleted at once, or may be, because they could not be counted.
+    /// Stored records are deleted immediately, or might be because they could not be counted.
     DeletesRecords,
-    /// A delay target or a dead-letter topic is missing or cannot serve.
+    /// A delay target or a dead-letter topic is missing or unusable.
     UnusableTopic,
     /// The retention is so short that it probably is a number of days or seconds without its unit.
     ImplausibleRetention,

@@ -72,7 +72,7 @@ async fn process(env: &Env, consumer: &mut GroupConsumer, pace: Pace) -> Result<
     consumer.commit(None).await
 }
 
-/// In a kept directory, the member of the previous run would delay the rebalance until its session times out.
+/// If the data directory is reused, the previous run's member would delay the rebalance until its session times out.
 async fn remove_previous_members(client: &KafkaClient, group: &str) -> Result<(), ClientError> {
     let members = client.describe_group(group).await?.map(|found| found.members).unwrap_or_default();
     let previous = members.iter().filter(|member| member.client_id == group);

@@ -1,4 +1,4 @@
-//! The error of setting up the shop.
+//! The error type for setting up the demo shop.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use ottla_client::ClientError;
 #[derive(Debug)]
 pub enum DemoError {
     Cluster(ClientError),
-    /// A topic has one of the shop's names, and records that are not the shop's.
+    /// A topic with one of the shop's names already contains records that the shop did not write.
     ForeignTopic(&'static str),
     Schema {
         subject: String,

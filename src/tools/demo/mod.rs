@@ -1,13 +1,13 @@
-//! The shop of `ottla dev --demo`: orders with schemas, a consumer group that lags, and a job queue.
+//! The sample shop of `ottla dev --demo`: orders with schemas, a lagging consumer group, and a job queue.
 //!
 //! * `setup` creates the topics, schemas and group settings.
 //! * `storefront` produces the records.
 //! * `consumers` and `mailer` are the two consumer groups and the share group.
 //!
-//! Invariants: every topic has a retention, and none is created after startup, so disk usage is bounded. A topic with
-//! records keeps its settings, so the demo continues in a kept directory and deletes no record of the user.
-//! The shop uses ordinary connections, and retries silently after an error, because users inject faults and change its
-//! topics.
+//! Invariants: every topic has a retention limit, and none is created after startup, so disk usage is bounded. A topic
+//! with records keeps its settings, so the demo can resume in a reused data directory and never deletes the user's
+//! records. The shop uses ordinary connections and retries silently after an error, because users inject faults and
+//! change its topics.
 
 mod consumers;
 mod error;
@@ -34,8 +34,8 @@ pub struct DemoShop {
 }
 
 impl DemoShop {
-    /// Creates what is missing, and produces the orders of the last minutes unless there are some. Needs a stack of
-    /// [`ottla_schemas::STACK_BYTES`].
+    /// Creates whatever is missing, and backfills the last few minutes of orders unless recent ones exist. Needs a
+    /// stack of [`ottla_schemas::STACK_BYTES`].
     pub async fn prepare(client: &KafkaClient, registry: Arc<RemoteRegistry>) -> Result<DemoShop, DemoError> {
         let partitions = setup::create_topics(client).await?;
         setup::configure_queue(client).await?;

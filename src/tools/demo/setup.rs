@@ -19,7 +19,7 @@ type DemoSettings = &'static [(&'static str, &'static str)];
 /// One hour, and 16 MiB for each partition.
 const RETENTION: DemoSettings = &[("retention.ms", "3600000"), ("retention.bytes", "16777216")];
 
-/// Each topic with its partition count and its other settings. A delay topic follows its target.
+/// Each topic with its partition count and its other settings. A delay topic is listed after its target.
 const TOPICS: [(&str, PartitionIndex, DemoSettings); 6] = [
     (ORDERS, 3, &[]),
     (PAYMENTS, 3, &[]),
@@ -62,7 +62,8 @@ const STOCK_SCHEMA: &str = r#"{"title": "Stock", "type": "object", "required": [
 const SCHEMAS: [(&str, &str, &str); 3] =
     [(ORDERS, "AVRO", ORDER_SCHEMA), (PAYMENTS, "PROTOBUF", PAYMENT_SCHEMA), (STOCK, "JSON", STOCK_SCHEMA)];
 
-/// Returns the partition count of each topic. Changes nothing if one of the names belongs to a topic of the user.
+/// Creates the shop's topics and returns the partition count of each. Changes nothing if a user's topic has one of the
+/// names.
 pub(super) async fn create_topics(client: &KafkaClient) -> Result<BTreeMap<&'static str, PartitionIndex>, DemoError> {
     let mut counts = BTreeMap::new();
     let mut empty = Vec::new();
@@ -133,7 +134,7 @@ async fn has_demo_retention(client: &KafkaClient, topic: &str) -> Result<bool, C
     Ok(values.any(|it| RETENTION.iter().any(|(key, value)| it.name == *key && it.value.as_deref() == Some(*value))))
 }
 
-/// Keeps the values that the user has changed since an earlier run.
+/// Adds the settings that are not set yet, preserving values that the user has changed since an earlier run.
 async fn add_missing_settings(
     client: &KafkaClient,
     resource: &ConfigResource,

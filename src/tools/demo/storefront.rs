@@ -19,7 +19,7 @@ use ottla_schemas::json::Json;
 
 const ORDER_INTERVAL_MS: i64 = 500;
 const PRODUCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The history that exists at startup, and so the initial lag.
+/// How much order history is generated at startup, which is also the initial lag.
 const BACKFILL_MS: i64 = 5 * 60_000;
 /// Older orders have no email job, so the queue starts with a short backlog.
 const EMAIL_BACKFILL_MS: i64 = 30_000;
@@ -28,7 +28,7 @@ const RETRIES: RetryPolicy = RetryPolicy { attempts_max: 2, ..RetryPolicy::DEFAU
 
 const CUSTOMERS: [&str; 12] =
     ["ada", "bjorn", "chloe", "dmitri", "emeka", "fatima", "giulia", "hiro", "ines", "jonas", "kavya", "liam"];
-/// With their prices in cents.
+/// Product names with their prices in cents.
 const PRODUCTS: [(&str, u64); 6] =
     [("coffee", 1250), ("tea", 690), ("mug", 900), ("grinder", 8900), ("kettle", 4550), ("espresso machine", 64900)];
 const PAYMENT_METHODS: [&str; 3] = ["card", "invoice", "wallet"];
@@ -101,7 +101,7 @@ impl Storefront {
 /// The records of the order that is placed at `at_ms`.
 fn records_at(at_ms: WallMillis, has_emails: bool) -> Vec<ShopRecord> {
     let id = (at_ms / ORDER_INTERVAL_MS).unsigned_abs() % 100_000_000;
-    // Multiplicative hashing varies the orders; each choice uses other bits.
+    // Multiplicative hashing varies the orders; each choice uses different bits.
     let choice = |shift: u32, count: usize| (id.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> shift) as usize % count;
     let customer = CUSTOMERS[choice(52, CUSTOMERS.len())];
     let (product, price_cents) = PRODUCTS[choice(42, PRODUCTS.len())];

@@ -1,7 +1,7 @@
-//! `ottla doctor`: which APIs, versions and behaviours any Kafka broker serves, beside what Kafka 4.4 does.
+//! `ottla doctor`: compares the APIs, versions and behaviour of any Kafka broker with Kafka 4.4.
 //!
-//! Invariants: a probe that fails is a result, and the others follow; topics are created only if that is allowed, and
-//! are deleted again; only the named broker is asked.
+//! Invariants: a failed probe is recorded as a result and does not stop the others. Topics are created only if the user
+//! allows it, and are deleted afterwards. Only the specified broker is queried.
 
 mod probes;
 mod report;
@@ -24,7 +24,7 @@ const SECURITY_HINT: &str =
 /// The broker to probe.
 pub struct Target {
     pub address: Address,
-    /// Create a topic of a random name, write to it, read it, delete it.
+    /// Whether the probes may create a topic with a random name, write to it, read from it and delete it.
     pub may_write: bool,
 }
 
@@ -39,7 +39,7 @@ pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport
     let client = KafkaClient::routed_by(BrokerAddress::from(target.address.clone()), connector.clone(), CLIENT_ID);
     let client = client.with_request_timeout(TIMEOUT);
     let (served, features) = versions(&client, &target.address).await?;
-    // A listener with SASL answers ApiVersions, and closes the connection at any other request.
+    // A SASL listener responds to ApiVersions, but closes the connection on any other request.
     let nothing = MetadataRequest::default().with_topics(Some(Vec::new()));
     if let Err(ClientError::NoResponse { .. }) = client.send(Destination::Any, 1..=9, &nothing).await {
         return Err(format!("{} did not respond to a Metadata request. {SECURITY_HINT}", target.address));

@@ -1,4 +1,4 @@
-//! Probes of behaviours, one after the other on one broker.
+//! Behaviour probes, which run sequentially against one broker.
 
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
@@ -22,7 +22,7 @@ use ottla_client::{Connector, Destination, KafkaClient, RetryPolicy, text};
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, Codec};
 
-/// The newest versions in which topics are named, not numbered.
+/// The newest versions that identify topics by name rather than by ID.
 const METADATA: i16 = 9;
 const PRODUCE: i16 = 9;
 const FETCH: i16 = 12;
@@ -40,12 +40,13 @@ type ProbeResult = Result<String, String>;
 /// The probes and their results.
 pub(super) struct Probes<'a> {
     pub connector: &'a Connector,
-    /// Sends every request to the probed broker, once and in exactly the version that a probe names.
+    /// Sends every request to the probed broker, without retries and in exactly the version that the probe specifies.
     pub client: KafkaClient,
     pub served: AdvertisedVersions,
     pub checks: Vec<Check>,
     pub cluster: Vec<(String, String)>,
-    /// For the topic of the probes: the probed broker first, so that it leads. Empty if the cluster has to choose.
+    /// The replicas for the probe topic, with the probed broker first so that it is the leader. Empty to let the
+    /// cluster choose.
     pub replicas: Vec<BrokerId>,
 }
 
@@ -72,7 +73,7 @@ impl Probes<'_> {
         let outcome = self.unknown_topic(&name).await;
         self.note("Metadata for an unknown topic", outcome);
         if target.may_write {
-            // It creates the topic of committed offsets where there is none.
+            // FindCoordinator counts as a write, because it creates the offsets topic if that does not exist.
             let outcome = self.coordinator().await;
             self.note("FindCoordinator for a group", outcome);
             self.write(&name).await;
@@ -105,7 +106,7 @@ impl Probes<'_> {
             self.cluster.push((format!("broker {}", broker.node_id.0), address));
         }
         let brokers = response.brokers.len();
-        // The broker may be known under another name than it advertises.
+        // The broker may be reached under a different host name than it advertises.
         let at_port = response.brokers.iter().filter(|broker| broker.port == i32::from(target.address.port));
         let at_port: Vec<_> = at_port.collect();
         let probed = at_port.iter().find(|broker| at_port.len() == 1 || *broker.host == *target.address.host);
@@ -116,7 +117,8 @@ impl Probes<'_> {
         if brokers == 0 { Err("the response lists no brokers".into()) } else { Ok(format!("{brokers} broker(s)")) }
     }
 
-    /// What is wrong, if the broker is Ottla and tells this client. It is no difference from Kafka.
+    /// Records the broker's health conditions, if it is Ottla and reports them to this client. They do not count as
+    /// differences from Kafka.
     async fn conditions(&mut self) {
         let client = self.client.with_retries(RetryPolicy::NEVER);
         let report = client.ask(Destination::Any, &NodeStatusRequest::default()).await;
@@ -126,10 +128,10 @@ impl Probes<'_> {
         }
     }
 
-    /// Some brokers close the connection here, so it is one of its own.
+    /// Uses a separate connection, because some brokers close the connection on an unknown version.
     async fn unknown_version(&mut self, target: &Target) -> ProbeResult {
         let peer = self.connector.peer(target.address.clone(), CLIENT_ID);
-        // The one byte ends a flexible header: it has no tagged fields.
+        // The single byte ends a flexible header that has no tagged fields.
         let body = peer.call_raw(ApiVersionsRequest::KEY, 1000, Bytes::from_static(&[0]), TIMEOUT).await;
         let response = ottla_peer::decode::<ApiVersionsRequest>(0, body.map_err(|failed| failed.to_string())?);
         let response = response.map_err(|why| format!("cannot parse the response: {why}"))?;
@@ -140,7 +142,7 @@ impl Probes<'_> {
     async fn order(&mut self) -> ProbeResult {
         let slow = MetadataRequest::default().with_topics(None);
         let quick = ApiVersionsRequest::default();
-        // The connection fails if the responses come in another order.
+        // The connection fails if the responses arrive out of order.
         let (all, versions) = tokio::join!(
             biased;
             self.client.send(Destination::Any, METADATA, &slow),
@@ -165,7 +167,7 @@ impl Probes<'_> {
         let response = self.call(FIND_COORDINATOR, &request).await?;
         match response.error_code {
             0 => Ok(format!("node {}", response.node_id.0)),
-            // Its topic is being created: what Kafka says on a new cluster.
+            // The offsets topic is being created; Kafka returns this on a new cluster.
             15 => Ok("not available yet".into()),
             code => Err(format!("error {code} ({})", ErrorCode::from_code(code))),
         }
@@ -208,13 +210,13 @@ impl Probes<'_> {
         self.leader(name).await
     }
 
-    /// Waits until the topic's leader serves it. That must be the broker that is asked, for the rest to work.
+    /// Waits until the topic's leader serves it. The remaining probes require that leader to be the probed broker.
     async fn leader(&mut self, name: &str) -> ProbeResult {
         for _ in 0..100 {
             let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
             let response = self.call(METADATA, &MetadataRequest::default().with_topics(Some(vec![topic]))).await?;
             let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-            // A broker may name itself as the leader a moment before it has opened the log, as Kafka's does.
+            // As in Kafka, a broker may report itself as the leader shortly before it has opened the log.
             if let Some(partition) = partition.filter(|partition| partition.error_code == 0)
                 && self.offsets(name, 0).await.is_ok()
             {
@@ -225,7 +227,7 @@ impl Probes<'_> {
         Err(format!("{name} has no available leader after 10 s"))
     }
 
-    /// One batch of one record; the producer is (id, sequence).
+    /// Builds a batch with one record. `producer` is (producer ID, sequence).
     fn batch(&self, codec: Codec, producer: Option<(i64, i32)>) -> Result<Bytes, String> {
         let now = self.client.env().wall_ms();
         let mut batch = BatchBuilder::new(now);
@@ -241,7 +243,7 @@ impl Probes<'_> {
         rebuild(&plain, codec, None).map_err(|e| e.to_string())
     }
 
-    /// Error code and offset of a batch that is produced with acks=all.
+    /// Produces a batch with acks=all, and returns the error code and the offset.
     async fn produce(&mut self, name: &str, batch: Bytes) -> Result<(i16, i64), String> {
         let partition = PartitionProduceData::default().with_records(Some(batch));
         let topic = TopicProduceData::default().with_name(TopicName(text(name))).with_partition_data(vec![partition]);
@@ -261,7 +263,7 @@ impl Probes<'_> {
             return Err(format!("got offset {offset}, expected {expected}"));
         }
         let fetched = self.fetch(name, offset).await?;
-        // The broker may stamp what lies before the checksum.
+        // The broker may overwrite the header fields before the checksum.
         let from = ottla_records::layout::CRC;
         if fetched.get(from..batch.len()) != batch.get(from..) {
             return Err("the fetched batch differs from the produced batch".into());
@@ -306,7 +308,7 @@ impl Probes<'_> {
             InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(TIMEOUT_MS);
         let mut backoff = RetryPolicy { timeout: TIMEOUT, ..RetryPolicy::DEFAULT }.begin(self.connector.env());
         let mut response = self.call(INIT_PRODUCER_ID, &request).await?;
-        // Kafka answers so until it has its first block of producer ids.
+        // Kafka returns this error until it has its first block of producer IDs.
         while response.error_code == ErrorCode::CoordinatorLoadInProgress.code() && backoff.wait().await {
             response = self.call(INIT_PRODUCER_ID, &request).await?;
         }

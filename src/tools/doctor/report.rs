@@ -8,7 +8,7 @@ use ottla_wire::schema::{self, Direction};
 
 /// APIs that Kafka serves on controller listeners only.
 const CONTROLLER_ONLY: [i16; 12] = [52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
-/// Newest versions that Kafka 4.4 knows and does not advertise, because they are not stable.
+/// The newest API versions that Kafka 4.4 defines but does not advertise, because they are unstable.
 const UNSTABLE: [(i16, i16); 1] = [(22, 6)];
 
 /// APIs that Kafka advertises only while client metrics are collected (KIP-714).
@@ -16,18 +16,18 @@ const OPTIONAL: [i16; 2] = [71, 72];
 
 const PRODUCE: i16 = 0;
 
-/// An API compared with Kafka 4.4's.
+/// How the broker's support for an API compares with Kafka 4.4's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
     Same,
-    /// Served in fewer versions, or in others.
+    /// Supported in fewer or different versions.
     Differs,
     Missing,
-    /// Kafka 4.4 does not have it, or has it only among controllers.
+    /// Kafka 4.4 does not have this API, or serves it only on controller listeners.
     Extra,
 }
 
-/// One API: versions served here, versions Kafka 4.4 serves.
+/// The versions of one API that the probed broker and Kafka 4.4 each support.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApiComparison {
     pub key: i16,
@@ -49,7 +49,7 @@ pub struct Check {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeReport {
     pub address: String,
-    /// Facts about the cluster, by name.
+    /// Properties of the cluster, as (name, value) pairs.
     pub cluster: Vec<(String, String)>,
     pub features: BrokerFeatures,
     pub apis: Vec<ApiComparison>,
@@ -64,7 +64,7 @@ impl ProbeReport {
     }
 }
 
-/// Every API that is served here or by Kafka 4.4.
+/// Compares every API that the probed broker or Kafka 4.4 supports.
 pub(super) fn compare(served: &AdvertisedVersions) -> Vec<ApiComparison> {
     let mut kafka: BTreeMap<i16, (&'static str, i16, i16)> = BTreeMap::new();
     for message in schema::messages().filter(|message| message.direction == Direction::Request) {
@@ -76,7 +76,8 @@ pub(super) fn compare(served: &AdvertisedVersions) -> Vec<ApiComparison> {
     for (key, unstable) in UNSTABLE {
         kafka.entry(key).and_modify(|entry| entry.2 = entry.2.min(unstable - 1));
     }
-    // Kafka says so for old librdkafka's sake, and refuses these versions all the same (KAFKA-18659).
+    // Kafka advertises Produce from version 0 for old librdkafka releases, but still rejects those versions
+    // (KAFKA-18659).
     kafka.entry(PRODUCE).and_modify(|entry| entry.1 = 0);
     let keys = kafka.keys().filter(|key| !CONTROLLER_ONLY.contains(*key)).chain(served.keys());
     let keys: std::collections::BTreeSet<i16> = keys.copied().collect();

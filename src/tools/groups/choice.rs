@@ -1,4 +1,4 @@
-//! The topics and partitions that a person names, and whether the cluster has them.
+//! A user's selection of topics and partitions, and its resolution against the cluster's topics.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -6,11 +6,11 @@ use std::str::FromStr;
 use ottla_base::ids::PartitionIndex;
 use ottla_client::{PartitionName, TopicDescription};
 
-/// `orders`, or `orders:0,2` for some of its partitions.
+/// A topic such as `orders`, or `orders:0,2` for some of its partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicChoice {
     pub topic: String,
-    /// `None`: all.
+    /// `None` selects all partitions.
     pub partitions: Option<Vec<PartitionIndex>>,
 }
 
@@ -34,8 +34,8 @@ impl FromStr for TopicChoice {
 }
 
 impl TopicChoice {
-    /// The partitions that it names, whether they exist or not. `None` if it names all of a topic that does not exist.
-    /// `topics` are sorted by name.
+    /// The selected partitions, whether or not they exist. `None` if a whole topic is selected and it does not exist.
+    /// `topics` must be sorted by name.
     pub fn among(&self, topics: &[TopicDescription]) -> Option<BTreeSet<PartitionName>> {
         let name = |index: PartitionIndex| PartitionName::new(&self.topic, index);
         match &self.partitions {
@@ -45,12 +45,13 @@ impl TopicChoice {
     }
 }
 
-/// `topics` are sorted by name.
+/// Finds a topic in `topics`, which must be sorted by name.
 pub(super) fn topic_named<'a>(topics: &'a [TopicDescription], name: &str) -> Option<&'a TopicDescription> {
     topics.get(topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?)
 }
 
-/// `orders:0,1 payments:3`, as [`TopicChoice`] reads each word, with another `separator` between the topics.
+/// Formats partitions as `orders:0,1 payments:3`, in the syntax of [`TopicChoice`], with `separator` between the
+/// topics.
 pub fn partition_list(sorted: &[PartitionName], separator: &str) -> String {
     let topics = sorted.chunk_by(|one, next| one.topic == next.topic).map(|names| {
         let indexes: Vec<_> = names.iter().map(|name| name.partition.to_string()).collect();

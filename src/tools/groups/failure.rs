@@ -1,4 +1,4 @@
-//! Why a group was not changed, in sentences that say what to do. Pure.
+//! Errors from changing a group, with messages that say what to do. Pure.
 
 use std::fmt;
 
@@ -6,30 +6,30 @@ use ottla_base::error::ErrorCode;
 use ottla_base::phrases::counted;
 use ottla_client::{ClientError, PartitionCodes, PartitionName};
 
-/// Partitions that a sentence names.
+/// The maximum number of partitions listed in a message.
 const NAMED_MAX: usize = 5;
 
-/// Why the offsets of a group were not reset, or the group was not deleted.
+/// Why resetting a group's offsets or deleting the group failed.
 #[derive(Debug)]
 pub enum GroupChangeError {
     NoSuchGroup,
-    /// With Kafka's name of the group's state.
+    /// The group still has members. `state` is Kafka's name for the group's state.
     HasMembers {
         state: String,
         members: usize,
     },
-    /// No topic was named, and the group has no offsets.
+    /// No topic was specified, and the group has no offsets.
     NoOffsets,
-    /// The group whose offsets it is to take has none in the partitions that were named.
+    /// The group to copy offsets from has none in the selected partitions.
     NothingToFollow(String),
     NoSuchTopic(String),
     NoSuchPartitions(Vec<PartitionName>),
     NoLeader(Vec<PartitionName>),
-    /// A shift needs an offset to begin at.
+    /// A shift requires a committed offset to start from.
     NothingToShift(PartitionName),
-    /// The group does not stand where it stood when the reset was planned.
+    /// The group's committed offset has changed since the reset was planned.
     Moved(PartitionName),
-    /// The coordinator has refused these partitions, and changed `done` others.
+    /// The coordinator rejected the change for these partitions, and applied it to `done` others.
     Refused {
         done: usize,
         refused: PartitionCodes,
@@ -38,7 +38,7 @@ pub enum GroupChangeError {
 }
 
 impl GroupChangeError {
-    /// Refuses the outcome of a change unless it has no error.
+    /// Returns an error if the change failed for any partition.
     pub(super) fn check(codes: PartitionCodes) -> Result<(), GroupChangeError> {
         let all = codes.len();
         let refused: PartitionCodes = codes.into_iter().filter(|(_, code)| code.is_error()).collect();

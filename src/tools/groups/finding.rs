@@ -1,4 +1,4 @@
-//! One statement about a group, with its severity and its remedy. Pure.
+//! A diagnostic finding about a group, with its severity and its remedy. Pure.
 
 use serde::Serialize;
 
@@ -6,7 +6,7 @@ use ottla_admin::groups::GroupLag;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, time_span};
 
-/// How a finding is to be taken.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupHealth {
@@ -18,13 +18,13 @@ pub enum GroupHealth {
     Losing,
 }
 
-/// One thing to know of a group.
+/// One diagnostic finding about a group.
 #[derive(Debug, Serialize)]
 pub struct GroupFinding {
     pub health: GroupHealth,
-    /// Without its full stop.
+    /// The summary, without a final period.
     pub sentence: String,
-    /// Whole sentences, or nothing.
+    /// Complete sentences, or empty.
     pub advice: String,
     /// Shell commands that fix the problem or show its records, without connection options.
     pub commands: Vec<String>,
@@ -40,7 +40,7 @@ pub struct RecordPosition {
     pub offset: Offset,
 }
 
-/// `7 offsets (5 s) behind`.
+/// Formats a lag, such as `7 offsets (5 s) behind`.
 pub(super) fn behind(lag: &GroupLag) -> String {
     let time = lag.time_ms.map(|ms| format!(" ({})", time_span(ms))).unwrap_or_default();
     format!("{}{time} behind", counted(lag.offsets.unwrap_or(0), "offset"))

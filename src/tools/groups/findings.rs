@@ -1,4 +1,4 @@
-//! How a group is doing, in sentences. Pure.
+//! Describes the health of a group as human-readable findings. Pure.
 
 use super::deliveries;
 use super::finding::{GroupFinding, GroupHealth, behind, finding};
@@ -8,13 +8,13 @@ use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_M
 use ottla_base::ids::{DELAY_GROUP_PREFIX, WallMillis};
 use ottla_base::phrases::{counted, time_span};
 
-/// Retention that is further away than this is no finding.
+/// A deletion by retention that is further in the future than this is not reported.
 const NEAR_DELETION_MS: i64 = 86_400_000;
-/// Topics that a row of a list names.
+/// The maximum number of topics shown in one row of the group list.
 const TOPICS_LISTED: usize = 3;
 
 impl GroupReport {
-    /// At least one finding, the gravest first. A group with a fault is not also said to be well.
+    /// At least one finding, the most severe first. A group with a problem is not also reported as healthy.
     pub fn findings(&self, now_ms: WallMillis) -> Vec<GroupFinding> {
         if let Some(topic) = self.overview.group.strip_prefix(DELAY_GROUP_PREFIX) {
             let sentence = format!("This group stores the progress of the delay topic {topic}");
@@ -39,7 +39,7 @@ impl GroupReport {
         findings
     }
 
-    /// The newest of the recent rebalances that a fault of a consumer has caused.
+    /// The finding for the latest recent rebalance that was caused by a consumer fault.
     fn fault(&self, now_ms: WallMillis) -> Option<GroupFinding> {
         let fault = self.rebalances.iter().find(|rebalance| rebalance.is_fault)?;
         let age_ms = Some(now_ms.saturating_sub(fault.at_ms)).filter(|age_ms| *age_ms < RECENT_REBALANCES_MS)?;
@@ -108,7 +108,7 @@ impl GroupReport {
         }
     }
 
-    /// Of a group with members.
+    /// The finding for the lag trend of a group that has members.
     fn pace(&self) -> GroupFinding {
         use GroupHealth::{Neutral, Well};
         let lag = &self.overview.lag;
@@ -125,7 +125,7 @@ impl GroupReport {
     }
 }
 
-/// `orders, payments, refunds and 4 more`.
+/// Lists a group's topics, such as `orders, payments, refunds and 4 more`.
 pub fn topic_list(group: &GroupOverview) -> String {
     let first = &group.topics[..group.topics.len().min(TOPICS_LISTED)];
     match group.topic_count.saturating_sub(first.len()) {
@@ -134,7 +134,7 @@ pub fn topic_list(group: &GroupOverview) -> String {
     }
 }
 
-/// What there is to say of a rebalance beside its cause, in whole sentences.
+/// The details of a rebalance other than its cause, as complete sentences.
 pub fn rebalance_details(rebalance: &Rebalance) -> Vec<String> {
     let reason = rebalance.reason.as_ref().filter(|reason| !rebalance.sentence.contains(*reason));
     let moved = rebalance.partitions_moved.map(|moved| format!(", moved {}", counted(moved, "partition")));
@@ -163,7 +163,7 @@ fn retention(lag: &GroupLag) -> Option<GroupFinding> {
         let advice = "The group's consumers resume at the position that auto.offset.reset selects.";
         return Some(finding(GroupHealth::Losing, &sentence, advice));
     }
-    // A group that keeps pace with a short retention is in no danger, until its lag is half of that retention.
+    // A group that keeps up despite a short retention is not at risk until its lag reaches half of that retention.
     let is_late = |ms: i64| lag.trend == LagTrend::Stalled || lag.time_ms.is_some_and(|behind_ms| ms <= behind_ms);
     let when = match lag.deletion_ms.filter(|ms| *ms < NEAR_DELETION_MS && is_late(*ms))? {
         0 => "at any moment".to_owned(),

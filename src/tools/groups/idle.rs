@@ -1,4 +1,4 @@
-//! A group without members: the only kind whose offsets can be reset, and that can be deleted.
+//! Groups without members. Only such a group can be deleted or have its offsets reset.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_client::{GroupFamily, GroupListing, GroupMembership, KafkaClient, PartitionName};
 
-/// A group that had no members when it was asked for.
+/// A group that had no members when it was looked up.
 pub struct IdleGroup {
     /// `None` if there is no such group.
     pub family: Option<GroupFamily>,
-    /// In the topics that the client may describe.
+    /// The group's offsets in the topics that the client may describe.
     pub offsets: BTreeMap<PartitionName, Offset>,
 }
 
 impl IdleGroup {
-    /// Refuses a group that has members.
+    /// Looks up a group, and rejects it if it has members.
     pub async fn find(client: &KafkaClient, id: &str) -> Result<IdleGroup, GroupChangeError> {
         let Some(GroupMembership { listing, state, members, .. }) = client.describe_any_group(id).await? else {
             return Ok(IdleGroup { family: None, offsets: BTreeMap::new() });
@@ -39,7 +39,7 @@ pub async fn delete_group(client: &KafkaClient, id: &str) -> Result<(), GroupCha
     })
 }
 
-/// Deletes offsets of a group whose members, if it has any, do not read these topics. A share group must have no
+/// Deletes a group's offsets. Its members, if any, must not be consuming these topics. A share group must have no
 /// members, and loses the offsets of all partitions of these topics.
 pub async fn delete_offsets(
     client: &KafkaClient,

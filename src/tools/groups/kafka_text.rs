@@ -1,6 +1,7 @@
-//! The tables and errors of `kafka-consumer-groups`, space for space as Kafka 4.4's tool prints them. Pure.
+//! The tables and errors of `kafka-consumer-groups`, exactly as Kafka 4.4's tool prints them, including whitespace.
+//! Pure.
 //!
-//! Rows that the tool prints in the order of a hash map are sorted here. Control characters are written as escapes.
+//! Rows that the tool prints in hash map order are sorted here. Control characters are escaped.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +45,7 @@ struct ToolTable<'a, T> {
 /// A row of `--describe --offsets`.
 type OffsetRow<'a> = (&'a PartitionName, Option<&'a MemberDescription>);
 
-/// `--list` with `--type` or `--state`.
+/// The output of `--list` with `--type` or `--state`.
 pub fn listed(groups: &[(GroupListing, String)], with_type: bool, with_state: bool) -> String {
     let width = groups.iter().map(|(group, _)| printable(&group.id).chars().count()).fold(15, usize::max) + 10;
     let capitalised = |name: &str| name[..1].to_uppercase() + &name[1..];
@@ -55,7 +56,7 @@ pub fn listed(groups: &[(GroupListing, String)], with_type: bool, with_state: bo
         .text()
 }
 
-/// `--describe --offsets`; nothing for a group without partitions.
+/// The output of `--describe --offsets`; empty for a group without partitions.
 pub fn offsets(
     group: &GroupMembership,
     committed: &BTreeMap<PartitionName, KeptOffset>,
@@ -88,7 +89,7 @@ pub fn offsets(
     format!("\n{}", table.text())
 }
 
-/// `--describe --members`.
+/// The output of `--describe --members`.
 pub fn members(group: &GroupMembership, is_verbose: bool) -> String {
     let instance = |member: &MemberDescription| member.instance_id.clone().unwrap_or_default();
     let has_instances = group.members.iter().any(|member| !instance(member).is_empty());
@@ -113,7 +114,7 @@ pub fn members(group: &GroupMembership, is_verbose: bool) -> String {
     format!("\n{}", table.text())
 }
 
-/// `--describe --state`.
+/// The output of `--describe --state`.
 pub fn state(group: &GroupMembership, brokers: &[BrokerDescription], is_verbose: bool) -> String {
     let coordinator = brokers.iter().find(|broker| broker.id == group.listing.coordinator);
     let table = ToolTable::new(std::slice::from_ref(group))
@@ -131,7 +132,7 @@ pub fn state(group: &GroupMembership, brokers: &[BrokerDescription], is_verbose:
     format!("\n{}", table.text())
 }
 
-/// `--reset-offsets`. A group that was not reset has a plan without partitions.
+/// The output of `--reset-offsets`. A group that was not reset has a plan without partitions.
 pub fn resets(plans: &[ResetPlan]) -> String {
     if plans.is_empty() {
         return "\n".into();
@@ -147,7 +148,8 @@ pub fn resets(plans: &[ResetPlan]) -> String {
     format!("\n{}", table.text())
 }
 
-/// `--delete-offsets`, with the exception of each partition that failed. Partition -1 is a topic that does not exist.
+/// The output of `--delete-offsets`, showing the Java exception for each partition that failed. Partition -1 stands for
+/// a topic that does not exist.
 pub fn deleted_offsets(mut rows: Vec<(PartitionName, Option<String>)>) -> String {
     rows.sort_by_cached_key(|(name, _)| format!("{}{}", name.topic, name.partition));
     let table = ToolTable::new(&rows)
@@ -157,18 +159,19 @@ pub fn deleted_offsets(mut rows: Vec<(PartitionName, Option<String>)>) -> String
     format!("\n{}", table.text())
 }
 
-/// What Java says of an error code; `None` for a code that the tool does not expect.
+/// The Java client's message for an error code; `None` for a code that the tool does not expect.
 pub fn message(code: ErrorCode) -> Option<&'static str> {
     EXCEPTIONS.iter().find(|(known, ..)| *known == code).map(|(.., message)| *message)
 }
 
-/// The exception of an error code, with its usual message or with another.
+/// Formats the Java exception for an error code, with `message` or else its default message.
 pub fn exception(code: ErrorCode, message: Option<&str>) -> String {
     let Some((_, class, usual)) = EXCEPTIONS.iter().find(|(known, ..)| *known == code) else { return code.to_string() };
     format!("org.apache.kafka.common.errors.{class}Exception: {}", message.unwrap_or(usual))
 }
 
-/// The exception of a call about a group. A client that may not describe the group is not told its coordinator.
+/// Formats the Java exception for a failed group request. A client that may not describe the group already fails at the
+/// coordinator lookup.
 pub fn exception_of_call(group: &str, error: &ClientError) -> String {
     let is_unseen = error.code() == ErrorCode::GroupAuthorizationFailed
         && matches!(error, ClientError::Refused { api: FindCoordinatorRequest::KEY, .. });
@@ -182,19 +185,19 @@ impl<'a, T> ToolTable<'a, T> {
         ToolTable { rows, lines: vec![String::new(); rows.len() + 1] }
     }
 
-    /// A longer cell moves the rest of its row.
+    /// Adds a fixed-width column. A longer cell shifts the rest of its row to the right.
     fn fixed(mut self, heading: &str, width: usize, cell: impl Fn(&T) -> String) -> Self {
         for (line, cell) in
             self.lines.iter_mut().zip([heading.to_owned()].into_iter().chain(self.rows.iter().map(cell)))
         {
             let cell = printable(&cell);
-            // Not by `format!`, whose widths end at 65,535.
+            // `format!` cannot be used for padding, because its widths are limited to 65,535.
             line.extend([&*cell, &" ".repeat(width.saturating_sub(cell.chars().count()) + 1)]);
         }
         self
     }
 
-    /// As wide as its longest cell.
+    /// Adds a column that is as wide as its longest cell.
     fn fitted(self, heading: &str, width_min: usize, cell: impl Fn(&T) -> String) -> Self {
         let width = self.rows.iter().map(|row| printable(&cell(row)).chars().count()).fold(width_min, usize::max);
         self.fixed(heading, width, cell)

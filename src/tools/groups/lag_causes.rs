@@ -11,9 +11,9 @@ use ottla_base::phrases::{counted, shell_word};
 use ottla_client::KafkaClient;
 use ottla_client::diagnostics::{FrequentKey, percent, range_keys};
 
-/// A key explains a partition's lag from this share of its unread records on.
+/// A key is considered the cause of a partition's lag if it has at least this share of the unread records.
 const HOT_SHARE: f64 = 0.5;
-/// Stalled partitions that a finding names besides the first.
+/// The maximum number of stalled partitions that a finding lists besides the first.
 const PARTITIONS_NAMED: usize = 5;
 
 impl GroupReport {
@@ -114,7 +114,8 @@ impl GroupReport {
         }
     }
 
-    /// The partition with this trend that has the most lag. Assigned ones come first: the others may be leftovers.
+    /// The partition with this trend that has the most lag. Assigned partitions take priority, because the others may
+    /// have only leftover offsets.
     fn worst(&self, trend: LagTrend) -> Option<&ReportedPartition> {
         let candidates = self.partitions.iter().rev().filter(|partition| partition.lag.trend == trend);
         candidates.max_by_key(|partition| (!partition.readers.is_empty(), partition.lag.offsets))

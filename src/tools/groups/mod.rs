@@ -1,7 +1,7 @@
-//! Groups of all four types, for `ottla groups`, `kafka-consumer-groups` and the console: how they are doing, resetting
-//! their offsets, deleting them.
+//! Describes, resets and deletes groups of all four types, for `ottla groups`, `kafka-consumer-groups` and the console.
 //!
-//! Invariant: all of it works with Kafka's Admin API alone. Ottla's facts add times, trends and rebalances.
+//! Invariant: everything works with Kafka's Admin API alone. Ottla's diagnostics add times, trends and rebalance
+//! history.
 
 mod choice;
 mod deliveries;

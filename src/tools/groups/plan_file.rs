@@ -1,5 +1,5 @@
-//! The CSV of `kafka-consumer-groups --export` and `--from-file`: `topic,partition,offset`, and before them the group
-//! unless the command names just one. Pure.
+//! The CSV format of `kafka-consumer-groups --export` and `--from-file`: `topic,partition,offset`, preceded by the
+//! group unless the command specifies only one group. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use super::reset::ResetPlan;
 use ottla_base::ids::Offset;
 use ottla_client::PartitionName;
 
-/// Kafka's tool quotes every longer field.
+/// Kafka's tool quotes every field that is longer than this.
 const UNQUOTED_LENGTH_MAX: usize = 24;
 
-/// A line for each partition.
+/// Formats reset plans as CSV, with one line per partition.
 pub fn write_plans(plans: &[ResetPlan], with_groups: bool) -> String {
     let mut text = String::new();
     for plan in plans {
@@ -21,7 +21,7 @@ pub fn write_plans(plans: &[ResetPlan], with_groups: bool) -> String {
     text
 }
 
-/// The offsets of each group. Lines without a group belong to `only_group`. The error names a line.
+/// Parses the offsets of each group. Lines without a group belong to `only_group`. An error includes the line number.
 pub fn read_plans(
     text: &str,
     only_group: Option<&str>,
@@ -37,7 +37,7 @@ pub fn read_plans(
     Ok(plans)
 }
 
-/// Only the group can hold a comma.
+/// Parses one line. Only the group field can contain a comma.
 fn row(line: &str, only_group: Option<&str>) -> Option<(String, PartitionName, Offset)> {
     let mut fields = line.rsplitn(4, ',').map(|field| unquoted(field.trim()));
     let offset = fields.next()?.parse().ok()?;

@@ -1,5 +1,5 @@
-//! All that is known of a group: its members from the Admin API, joined with its coordinator's facts. Where the
-//! coordinator has none, the lag in offsets comes from the Admin API too.
+//! The full report on a group: its members from the Admin API, combined with its coordinator's diagnostics. If the
+//! coordinator provides none, the offset lag comes from the Admin API too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,39 +16,39 @@ use ottla_base::phrases::counted;
 use ottla_client::diagnostics::{FrequentKey, share_retries};
 use ottla_client::{ClientError, GroupMembership, KafkaClient, KeptOffset, MemberDescription, PartitionName, Visible};
 
-/// Groups that are asked about at the same time.
+/// The number of groups that are queried concurrently.
 const GROUPS_AT_ONCE: usize = 16;
-/// As many as an overview of a coordinator names.
+/// The maximum number of topics in an overview, the same as in a coordinator's overview.
 const TOPICS_NAMED: usize = 20;
 
 type KeptOffsets = BTreeMap<PartitionName, KeptOffset>;
 
-/// One group in full.
+/// The full report on one group.
 #[derive(Debug, Serialize)]
 pub struct GroupReport {
     #[serde(flatten)]
     pub overview: GroupOverview,
     pub coordinator: BrokerId,
-    /// Empty if the coordinator does not say.
+    /// Empty if the coordinator does not report it.
     pub assignor: String,
     /// Sorted by id.
     pub assignments: Vec<ReportedMember>,
-    /// Those that the group has offsets of or that are assigned; sorted.
+    /// The partitions that have committed offsets or are assigned, sorted.
     pub partitions: Vec<ReportedPartition>,
-    /// Partitions for which the coordinator's answer had no room.
+    /// The number of partitions that did not fit into the coordinator's response.
     pub partitions_left_out: usize,
     /// Newest first.
     pub rebalances: Vec<Rebalance>,
-    /// Since when rebalances are known; `None` if the coordinator keeps no facts.
+    /// The start of the rebalance history; `None` if the coordinator provides no diagnostics.
     pub counted_since_ms: Option<WallMillis>,
-    /// Only of a share group, and only if the brokers report them.
+    /// Set only for a share group, and only if the brokers report retries.
     pub retries: Option<ShareRetries>,
     /// Set it from [`GroupReport::sample_keys`] to have the findings name a hot key.
     #[serde(skip)]
     pub backlog_keys: BacklogKeys,
 }
 
-/// What a sample of the unread records of the partition that lags most has shown.
+/// The result of sampling the unread records of the partition with the most lag.
 #[derive(Default, Debug)]
 pub enum BacklogKeys {
     /// No sample was needed, or no key stands out.
@@ -59,28 +59,29 @@ pub enum BacklogKeys {
     Failed(String),
 }
 
-/// A member, and what it reads.
+/// A group member and its assignment.
 #[derive(Debug, Serialize)]
 pub struct ReportedMember {
     pub member_id: String,
     pub instance_id: Option<String>,
     pub client_id: String,
     pub host: String,
-    /// `orders:0,1 payments:3`.
+    /// The assigned partitions, such as `orders:0,1 payments:3`.
     pub assignment: String,
     pub partition_count: usize,
 }
 
-/// A partition, and how far the group has come in it.
+/// A partition and the group's progress in it.
 #[derive(Debug, Serialize)]
 pub struct ReportedPartition {
     pub topic: String,
     pub partition: PartitionIndex,
-    /// The committed offset; of a share group, its start offset.
+    /// The committed offset, or the start offset for a share group.
     pub committed: Option<Offset>,
     pub end: Option<Offset>,
     pub lag: GroupLag,
-    /// The members that read it, as places in [`GroupReport::assignments`]. Only a share group has several.
+    /// The members that consume the partition, as indexes into [`GroupReport::assignments`]. Only a share group has
+    /// several.
     pub readers: Vec<usize>,
 }
 
@@ -100,7 +101,7 @@ impl GroupReport {
         Ok(Some(report))
     }
 
-    /// The assigned partitions that may have records, but no committed offset to count their lag from.
+    /// The number of assigned partitions that may have records, but have no committed offset to compute the lag from.
     pub fn unknown_lags(&self) -> usize {
         self.partitions.iter().filter(|partition| partition.committed.is_none() && partition.end != Some(0)).count()
     }
@@ -116,7 +117,7 @@ impl GroupReport {
         Ok(Some(GroupReport { counted_since_ms: None, ..GroupReport::joined(group, facts) }))
     }
 
-    /// The topics that the group reads or has offsets of; sorted.
+    /// The topics that the group consumes or has offsets for, sorted.
     pub fn topics(&self) -> Vec<&str> {
         let read = self.partitions.iter().map(|partition| &partition.topic).chain(&self.overview.topics);
         Vec::from_iter(read.map(String::as_str).collect::<BTreeSet<_>>())
@@ -140,7 +141,7 @@ impl GroupReport {
         }
         for (place, member) in group.members.iter().enumerate() {
             for name in &member.assignment {
-                // One that was left out would seem to have no offset.
+                // A partition that was omitted from the response would appear to have no committed offset.
                 if facts.partitions_left_out == 0 || partitions.contains_key(name) {
                     partitions.entry(name.clone()).or_insert_with(|| uncommitted(name)).readers.push(place);
                 }
@@ -162,20 +163,21 @@ impl GroupReport {
 }
 
 impl ReportedPartition {
-    /// `orders-3`.
+    /// The partition's name, such as `orders-3`.
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
 }
 
 impl ReportedMember {
-    /// What its owner calls it: its `group.instance.id`, or else its `client.id`, or else its id.
+    /// The member's display name: its `group.instance.id`, or else its `client.id`, or else its member ID.
     pub fn name(&self) -> &str {
         self.instance_id.iter().chain([&self.client_id]).find(|name| !name.is_empty()).unwrap_or(&self.member_id)
     }
 }
 
-/// What [`KafkaClient::group_overviews`] tells, as far as a cluster without facts can. It asks about every group.
+/// The fallback for [`KafkaClient::group_overviews`] on a cluster without Ottla's diagnostics, with the fields that the
+/// Admin API provides. Queries every group.
 pub async fn overviews_by_admin_api(
     client: &KafkaClient,
     topic: Option<&str>,
@@ -199,7 +201,7 @@ pub async fn overviews_by_admin_api(
     Ok(overviews.filter(|overview| topic.is_none() || overview.topic_count > 0).collect())
 }
 
-/// The high watermarks of those of the partitions that have a leader.
+/// The high watermarks of the given partitions, omitting those without a leader.
 pub async fn log_ends(
     client: &KafkaClient,
     names: impl IntoIterator<Item = &PartitionName>,
@@ -260,7 +262,7 @@ fn reported(member: MemberDescription) -> ReportedMember {
         member_id: member.id,
         instance_id: member.instance_id,
         client_id: member.client_id,
-        // Brokers write it as Java prints an address.
+        // Brokers report the host in Java's address format, with a leading slash.
         host: member.client_host.trim_start_matches('/').to_owned(),
         assignment: partition_list(&member.assignment, " "),
         partition_count: member.assignment.len(),

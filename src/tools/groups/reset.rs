@@ -1,7 +1,7 @@
-//! Resetting the offsets of a group: a plan says what would change, and is then applied as it is.
+//! Resets a group's offsets in two steps: a plan shows what would change, and is then applied unmodified.
 //!
-//! Invariants: `start ≤ to ≤ end` when the plan is made, unless the group is to stay where it is. A plan is applied
-//! only to a group that has no members and still stands where the plan found it.
+//! Invariants: `start ≤ to ≤ end` when the plan is made, unless the target is the group's current position. A plan is
+//! applied only to a group that has no members and whose offsets have not changed since it was made.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,27 +15,27 @@ use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::{GroupFamily, KafkaClient, PartitionName, Visible};
 
-/// The times of ListOffsets that stand for the log start offset and for the high watermark.
+/// The special ListOffsets timestamps for the log start offset and for the high watermark.
 const LOG_START: WallMillis = -2;
 pub(super) const LOG_END: WallMillis = -1;
 
 type OffsetsByName = BTreeMap<PartitionName, Offset>;
 
-/// Where a group is to read next.
+/// The position to reset a group to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResetTarget {
     Earliest,
     Latest,
-    /// Where it stands; at the end of a partition in which it has no offset.
+    /// The current committed offset, or the end of a partition that has none.
     Current,
     Offset(Offset),
-    /// At the first record of this time or later; at the end of a partition that has none.
+    /// The first record at or after this time, or the end of a partition that has none.
     Time(WallMillis),
-    /// So many offsets ahead, or back if negative.
+    /// This many offsets forward, or backward if negative.
     Shift(i64),
-    /// Where another group stands, in the partitions in which that has offsets.
+    /// The committed offsets of another group, in the partitions where that group has them.
     Group(String),
-    /// At an offset of its own in each of these partitions.
+    /// A separate offset for each of these partitions.
     Each(OffsetsByName),
 }
 
@@ -46,7 +46,7 @@ pub struct ResetPlan {
     /// `None` if the reset creates the group.
     #[serde(rename = "type")]
     pub family: Option<GroupFamily>,
-    /// Sorted.
+    /// Sorted by topic and partition.
     pub partitions: Vec<PlannedReset>,
 }
 
@@ -59,18 +59,19 @@ pub struct OffsetMove {
     pub to: Offset,
 }
 
-/// The change of one offset, and the partition as it was then.
+/// The change of one offset, with the partition's offset range at planning time.
 #[derive(Debug, Serialize)]
 pub struct PlannedReset {
     #[serde(flatten)]
     pub change: OffsetMove,
     pub start: Offset,
     pub end: Offset,
-    /// True if the partition does not have the offset or the time that was asked for, and `to` is its nearest end.
+    /// True if the requested offset or time is outside the partition, so `to` is its nearest end.
     pub is_clamped: bool,
 }
 
-/// Plans a reset of the `chosen` partitions; if none is chosen, of all in which the group or its target has offsets.
+/// Plans a reset of the `chosen` partitions. If none are chosen, uses all partitions in which the group or its target
+/// has offsets.
 pub async fn plan_reset(
     client: &KafkaClient,
     group: &str,
@@ -95,7 +96,7 @@ pub async fn plan_reset(
         ResetTarget::Time(at_ms) => listed(client, &names, (*at_ms).max(0)).await?,
         _ => given.unwrap_or_default(),
     };
-    // In this order neither the start nor the offset of a time is beyond the end.
+    // Fetching the end last ensures that neither the start nor the offset for a timestamp is beyond it.
     let starts = listed(client, &names, LOG_START).await?;
     let ends = listed(client, &names, LOG_END).await?;
     let planned = names.iter().map(|name| {
@@ -106,7 +107,7 @@ pub async fn plan_reset(
     Ok(ResetPlan { group: group.to_owned(), family: idle.family, partitions: planned.collect::<Result<_, _>>()? })
 }
 
-/// Makes exactly these changes.
+/// Applies exactly these offset changes.
 pub async fn apply_reset(client: &KafkaClient, group: &str, changes: &[OffsetMove]) -> Result<(), GroupChangeError> {
     let idle = IdleGroup::find(client, group).await?;
     if let Some(moved) = changes.iter().find(|change| idle.offsets.get(&change.name()).copied() != change.from) {
@@ -120,7 +121,7 @@ pub async fn apply_reset(client: &KafkaClient, group: &str, changes: &[OffsetMov
 }
 
 impl ResetTarget {
-    /// Reads `earliest`, `latest`, an offset, a time, or a span before `now_ms`, as `ottla consume` does.
+    /// Parses `earliest`, `latest`, an offset, a time, or a duration before `now_ms`, as `ottla consume` does.
     pub fn position(text: &str, now_ms: WallMillis) -> Result<ResetTarget, String> {
         Ok(match LogPosition::parse(text, now_ms)? {
             LogPosition::Start => ResetTarget::Earliest,
@@ -132,12 +133,12 @@ impl ResetTarget {
 }
 
 impl ResetPlan {
-    /// What [`apply_reset`] takes.
+    /// The changes to pass to [`apply_reset`].
     pub fn changes(&self) -> Vec<OffsetMove> {
         self.partitions.iter().map(|planned| planned.change.clone()).collect()
     }
 
-    /// What the group will do differently, as a sentence without its full stop.
+    /// Describes the effect of the reset on the group, as a sentence without a final period.
     pub fn effect(&self) -> String {
         let sum =
             |sign: i64| self.partitions.iter().filter_map(move |it| Some(i128::from((sign * it.shift()?).max(0))));
@@ -162,13 +163,14 @@ impl OffsetMove {
 }
 
 impl PlannedReset {
-    /// The offsets that are skipped; negative for those that are read again. Only what the partition has counts.
+    /// The number of offsets skipped, or negative for offsets that are read again. Counts only offsets within the
+    /// partition's range.
     pub fn shift(&self) -> Option<i64> {
         let within = |offset: Offset| offset.min(self.end).max(self.start);
         Some(within(self.change.to) - within(self.change.from?))
     }
 
-    /// Why the new offset is not the one that was asked for; empty if it is.
+    /// Why the new offset differs from the requested one; empty if it does not.
     pub fn note(&self) -> &'static str {
         match self.is_clamped {
             true if self.change.to == self.end => "limited to the log end offset",
@@ -183,7 +185,8 @@ impl PlannedReset {
     }
 }
 
-/// `found` is the offset of a time, or that which the target names for this partition.
+/// Plans the reset of one partition. `found` is the offset for a timestamp, or the offset that the target specifies for
+/// this partition.
 fn planned(
     name: &PartitionName,
     target: &ResetTarget,
@@ -212,7 +215,7 @@ async fn offsets_of_other(client: &KafkaClient, group: &str) -> Result<OffsetsBy
     Ok(client.offsets_of_group(&found.listing).await?.into_iter().map(|(name, kept)| (name, kept.offset)).collect())
 }
 
-/// The `chosen` partitions, or else those of `all`. Each exists and has a leader.
+/// The `chosen` partitions, or else those of `all`. Fails unless each exists and has a leader.
 async fn led_partitions(
     client: &KafkaClient,
     chosen: &[TopicChoice],

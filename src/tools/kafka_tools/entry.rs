@@ -1,4 +1,4 @@
-//! The one broker that a tool asks: the first bootstrap address that answers.
+//! The single broker that a tool sends its requests to: the first bootstrap address that responds.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -9,23 +9,23 @@ use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, 
 
 pub(super) const CLIENT_ID: &str = "ottla-tools";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A health check should notice soon that its broker has started.
+/// Kept short so that a health check notices quickly that its broker has started.
 const BACKOFF_MAX: Duration = Duration::from_millis(200);
 /// The endpoint type with which DescribeCluster lists controllers (KIP-919).
 const CONTROLLERS: i8 = 2;
 
-/// A broker that answers.
+/// A broker that has accepted a connection.
 pub struct Entry {
     pub client: KafkaClient,
 }
 
 impl Entry {
-    /// Connects to the first address that answers; tries again until `timeout`, unless a login is refused.
+    /// Connects to the first address that responds. Retries until `timeout`, unless authentication fails.
     pub async fn find(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> Result<Entry, String> {
         Entry::reach(connector, bootstrap, timeout).await.map_err(|failure| failure.to_string())
     }
 
-    /// As [`Entry::find`]. The kind of the error is `PermissionDenied` if authentication failed.
+    /// Like [`Entry::find`], but the error kind is `PermissionDenied` if authentication failed.
     pub async fn reach(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> io::Result<Entry> {
         let env = connector.env();
         let mut backoff = RetryPolicy { timeout, backoff_max: BACKOFF_MAX, ..RetryPolicy::DEFAULT }.begin(env);
@@ -53,7 +53,8 @@ impl Entry {
         Ok(response.cluster_id.map(|id| id.to_string()).unwrap_or_default())
     }
 
-    /// If this entry is a controller: a client of the controller `id`, or else of the active one, and the cluster ID.
+    /// For an entry that is a controller, returns a client for controller `id` (by default the active one) and the
+    /// cluster ID.
     pub async fn controller(&self, connector: &Connector, id: Option<i32>) -> Result<(KafkaClient, String), String> {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
         let client = self.client.with_retries(RetryPolicy::DEFAULT);
@@ -70,7 +71,7 @@ impl Entry {
     }
 }
 
-/// A client that sends every request to one address, once.
+/// A client that sends every request to one address, without retries.
 pub(super) fn client_of(connector: &Connector, address: Address) -> KafkaClient {
     KafkaClient::routed_by(BrokerAddress::from(address), connector.clone(), CLIENT_ID).with_retries(RetryPolicy::NEVER)
 }

@@ -1,8 +1,9 @@
-//! What health checks and start scripts ask of Kafka's tools, without Java: topics, offsets, log directories, the
-//! quorum, features, versions and the cluster ID.
+//! The parts of Kafka's tools that health checks and startup scripts use, without Java: topics, offsets, log
+//! directories, the quorum, features, API versions and the cluster ID.
 //!
-//! Invariants: output and errors are those of Kafka 4.4's tools; works with any cluster since 3.7. An [`Entry`] sends
-//! every request to one broker, the first that responds: a container may not reach the address that it advertises.
+//! Invariants: output and errors match Kafka 4.4's tools, and any cluster from 3.7 on is supported. An [`Entry`] sends
+//! every request to one broker, the first that responds, because a container may be unable to reach the address that
+//! the broker advertises.
 
 mod entry;
 mod features;

@@ -14,14 +14,14 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{NewPartitions, TopicPlan, TopicSetting};
 
-/// Which partitions are described; all, unless one of these is set.
+/// Selects which partitions are described. If no field is set, all of them are.
 #[derive(Clone, Copy, Default)]
 pub struct DescribeFilter {
     pub under_replicated: bool,
     pub unavailable: bool,
     pub under_min_isr: bool,
     pub at_min_isr: bool,
-    /// Topics with settings of their own, without their partitions.
+    /// Shows only topics with configuration overrides, and omits their partitions.
     pub overridden: bool,
 }
 
@@ -38,7 +38,7 @@ impl Entry {
         Ok(names)
     }
 
-    /// Creates a topic. A topic that is there already is an error, unless `may_exist`; true if it was created.
+    /// Creates a topic, and returns true if it was created. An existing topic is an error, unless `may_exist`.
     pub async fn create_topic(&self, plan: &TopicPlan, may_exist: bool) -> Result<bool, String> {
         match self.client.create_topic(plan).await {
             Err(error) if may_exist && error.code() == ErrorCode::TopicAlreadyExists => Ok(false),
@@ -46,7 +46,8 @@ impl Entry {
         }
     }
 
-    /// Gives topics as many partitions as the plan says; its assignment counts from the first partition on.
+    /// Raises the topics' partition counts to that of the plan. The plan's assignment starts at the first partition, so
+    /// it includes existing ones.
     pub async fn add_partitions(&self, topics: &[String], plan: &TopicPlan) -> Result<(), String> {
         let described = self.client.describe_partitions(topics).await?;
         let plans = described.into_iter().map(|topic| {
@@ -65,12 +66,12 @@ impl Entry {
         self.client.delete_topics(topics).await.map_err(message_of)
     }
 
-    /// Topics with their settings and partitions, in the lines of Kafka's tool.
+    /// Describes topics with their settings and partitions, in the output format of Kafka's tool.
     pub async fn describe_topics(&self, topics: &[String], filter: DescribeFilter) -> Result<String, String> {
         let live: Vec<i32> =
             self.client.metadata(Some(&[])).await?.brokers.iter().map(|broker| broker.node_id.0).collect();
         let settings = self.client.topic_settings(topics).await.map_err(message_of)?;
-        // This client may lack the right to know them.
+        // This client may lack the permission to list reassignments.
         let moves = self.client.reassignments().await.unwrap_or_default();
         let mut said = String::new();
         for topic in self.client.describe_partitions(topics).await? {
@@ -110,7 +111,7 @@ impl DescribedTopic<'_> {
         let own: Vec<String> = own.map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("null"))).collect();
         if !some && (!filter.overridden || !own.is_empty()) {
             let replicas = self.topic.partitions.first().map_or(0, |first| self.replicas(first));
-            // Writing to a text does not fail, here and below.
+            // Writing to a string cannot fail, here and below.
             let _ = writeln!(
                 said,
                 "Topic: {}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
@@ -141,7 +142,7 @@ impl DescribedTopic<'_> {
         self.moves.iter().find(|one| one.partition_index == partition.partition_index)
     }
 
-    /// How many replicas it has, without those that a reassignment adds.
+    /// The partition's replica count, excluding replicas that a reassignment is adding.
     fn replicas(&self, partition: &DescribeTopicPartitionsResponsePartition) -> usize {
         let moving =
             self.moving(partition).map(|moving| moving.replicas.len().saturating_sub(moving.adding_replicas.len()));

@@ -7,10 +7,10 @@ use super::entry::{Entry, client_of, message_of};
 use ottla_client::{Address, Connector, Destination};
 use ottla_wire::schema::api_name;
 
-/// A broker that cannot be asked has a line that says why.
+/// A broker that cannot be queried within this time gets a line with the error.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The answer of every registered broker, on the address that it advertises.
+/// Queries every registered broker at its advertised address, and formats the responses.
 pub async fn api_versions(connector: &Connector, entry: &Entry) -> Result<String, String> {
     let mut said = String::new();
     for broker in entry.client.metadata(Some(&[])).await?.brokers {
@@ -20,7 +20,7 @@ pub async fn api_versions(connector: &Connector, entry: &Entry) -> Result<String
         let versions = versions_of(connector, address).await;
         let line =
             versions.map_or_else(|why| format!("ERROR: {why}"), |apis| format!("(\n\t{}\n)", apis.join(",\n\t")));
-        // Writing to a text does not fail.
+        // Writing to a string cannot fail.
         let _ = writeln!(said, "{node} -> {line}");
     }
     Ok(said)

@@ -1,4 +1,5 @@
-//! The chosen topics of a cluster, those that the login cannot see among them, and the offsets of their logs.
+//! The selected topics of a cluster, including those hidden from the authenticated user, and the offset ranges of their
+//! logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,26 +26,26 @@ pub struct WholeNamePattern {
     whole: Regex,
 }
 
-/// The topics that a command is about.
+/// The topics that a command applies to.
 #[derive(Clone, Default, Debug)]
 pub struct MovedTopics {
-    /// Empty: all.
+    /// If empty, all topics are included.
     pub include: Vec<WholeNamePattern>,
     pub exclude: Vec<WholeNamePattern>,
     /// What the mirror's settings select.
     pub mirrored: NameChoice,
 }
 
-/// What a cluster has of the chosen topics.
+/// The selected topics that exist in one cluster.
 pub(super) struct TopicInventory {
     pub cluster: ClusterDescription,
     /// Sorted by name.
     pub topics: Vec<TopicDescription>,
     /// Topics that are included and also excluded, apart from Kafka's internal ones.
     pub excluded: Vec<String>,
-    /// Topics that brokers have on their disks, and that the login may not describe.
+    /// Topics that exist on the brokers' disks, but that the authenticated user may not describe.
     pub hidden: Vec<String>,
-    /// The bytes of the replicas of each live broker. Without them, `hidden` is not known.
+    /// The replica sizes on each live broker. Without them, `hidden` is unknown.
     pub sizes: Result<BTreeMap<BrokerId, BTreeMap<PartitionName, u64>>, ClientError>,
 }
 
@@ -104,7 +105,8 @@ impl TopicInventory {
         self.topics.get(self.topics.binary_search_by_key(&name, |topic| topic.name.as_str()).ok()?)
     }
 
-    /// True if both are of one cluster. An imported cluster keeps its id, so that alone does not tell.
+    /// True if both inventories are of the same cluster. The cluster ID alone is not enough, because an imported
+    /// cluster keeps its ID.
     pub(super) fn is_same_cluster(&self, other: &TopicInventory) -> bool {
         let addresses =
             |of: &ClusterDescription| Vec::from_iter(of.brokers.iter().map(|it| (it.host.clone(), it.port)));
@@ -120,7 +122,7 @@ impl TopicInventory {
         client.describe_many_configs(&resources).await
     }
 
-    /// Refuses a choice with a pattern that finds nothing, which is most likely misspelt.
+    /// Rejects a selection with a pattern that matches nothing, which is most likely a typo.
     pub(super) fn check_choice(&self, choice: &MovedTopics) -> Result<(), String> {
         let names = || self.topics.iter().map(|topic| &topic.name).chain(&self.hidden);
         match choice.include.iter().find(|pattern| !names().any(|name| pattern.matches(name))) {
@@ -132,7 +134,7 @@ impl TopicInventory {
         }
     }
 
-    /// The extents of all its partitions. It does not wait for one that has no leader.
+    /// The offset ranges of all partitions in the inventory. Does not wait for a partition that has no leader.
     pub(super) async fn extents(&self, client: &KafkaClient) -> LogExtents {
         let mut led = Vec::new();
         let mut offline = LogExtents::new();
@@ -150,12 +152,12 @@ impl TopicInventory {
     }
 }
 
-/// True if a pattern matches the name, or there is none.
+/// True if a pattern matches the name, or there are no patterns.
 pub(super) fn is_included(patterns: &[WholeNamePattern], name: &str) -> bool {
     patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name))
 }
 
-/// The extents of some partitions.
+/// The offset ranges of the given partitions.
 pub(crate) async fn extents(client: &KafkaClient, names: &[PartitionName]) -> LogExtents {
     let starts = offsets_at(client, names, EARLIEST, Visible::Everything).await;
     let answered: Vec<_> = starts.iter().filter(|(_, start)| start.is_ok()).map(|(name, _)| name.clone()).collect();
@@ -168,7 +170,7 @@ pub(crate) async fn extents(client: &KafkaClient, names: &[PartitionName]) -> Lo
     starts.into_iter().map(extent).collect()
 }
 
-/// The offsets of some partitions at one time.
+/// The offsets of the given partitions at one timestamp.
 pub(super) async fn offsets_at(
     client: &KafkaClient,
     names: &[PartitionName],

@@ -1,10 +1,10 @@
-//! The topics that a command means, matched as the brokers match them: whole names. Pure.
+//! Selects the topics of a mirror command. As on the brokers, patterns must match whole names. Pure.
 
 use regex::Regex;
 
 use ottla_admin::mirrors::TopicPatterns;
 
-/// Patterns that are known to be regular expressions.
+/// Topic patterns that have been validated as regular expressions.
 pub struct MirrorTopicChoice {
     pub patterns: TopicPatterns,
     include: Vec<Regex>,
@@ -15,7 +15,8 @@ impl MirrorTopicChoice {
     pub fn new(patterns: TopicPatterns) -> Result<MirrorTopicChoice, String> {
         let compile = |flag: &str, patterns: &[String]| -> Result<Vec<Regex>, String> {
             let whole = |pattern: &String| {
-                // Checked alone, since a pattern such as `a)|(b` would break out of its anchors.
+                // Validate the pattern on its own first, since a pattern such as `a)|(b` would break out of the
+                // anchors.
                 let whole = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
                 whole.map_err(|_| {
                     format!("{flag}: {pattern:?} is not a valid regular expression; use `.*` to match any text")
@@ -33,13 +34,13 @@ impl MirrorTopicChoice {
         (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
     }
 
-    /// True if a command is for the mirror as a whole, and so also for the topics that it finds later.
+    /// True if a command applies to the whole mirror, including topics that it discovers later.
     pub fn is_everything(&self) -> bool {
         let TopicPatterns { include, exclude } = &self.patterns;
         exclude.is_empty() && (include.is_empty() || include == &[".*"])
     }
 
-    /// Fails unless each pattern matches one of the `chosen` topics. `of` says where they are from.
+    /// Fails unless each pattern matches one of the `chosen` topics. `of` names their origin in the error message.
     pub fn check<'a>(&self, chosen: impl Iterator<Item = &'a str> + Clone, of: &str) -> Result<(), String> {
         let but = if self.exclude.is_empty() { "" } else { " after applying --exclude" };
         for (pattern, regex) in self.patterns.include.iter().zip(&self.include) {

@@ -1,4 +1,4 @@
-//! The commands to a mirror, and the looks at it that come before them. Errors are sentences without a full stop.
+//! Mirror commands, and the status queries that precede them. Errors are sentences without a final period.
 
 use super::choice::MirrorTopicChoice;
 use ottla_admin::mirrors::{MirrorAction, MirrorCommand, MirrorDetails, TopicPatterns};
@@ -6,12 +6,12 @@ use ottla_base::error::ErrorCode;
 use ottla_client::diagnostics::ClusterMirrors;
 use ottla_client::{ClientError, Destination, KafkaClient};
 
-/// All mirrors.
+/// Fetches the status of all mirrors.
 pub async fn look(client: &KafkaClient) -> Result<ClusterMirrors, String> {
     client.retry(|| client.mirrors()).await.map_err(explained)
 }
 
-/// Takes one mirror, with the chosen topics alone.
+/// Finds one mirror by name, keeping only the selected topics.
 pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicChoice) -> Result<MirrorDetails, String> {
     let unknown = || format!("Mirror {name:?} does not exist; use --list to show all mirrors");
     let mut mirror = all.into_iter().find(|mirror| mirror.name == name).ok_or_else(unknown)?;
@@ -20,7 +20,7 @@ pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicChoice) -> 
     Ok(mirror)
 }
 
-/// Gives a command; returns the topics that it concerns.
+/// Sends a command, and returns the affected topics.
 pub async fn give(client: &KafkaClient, mirror: &str, action: MirrorAction) -> Result<Vec<String>, String> {
     client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action }).await.map_err(explained)
 }
@@ -36,7 +36,7 @@ pub async fn recover(client: &KafkaClient, mirror: &MirrorDetails) -> Result<Vec
     Ok(names)
 }
 
-/// A mirror that is gone counts as deleted: the first response may have been lost.
+/// Deletes a mirror. A mirror that does not exist counts as deleted, because the first response may have been lost.
 pub async fn delete(client: &KafkaClient, mirror: &str) -> Result<(), String> {
     match client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action: MirrorAction::Delete }).await
     {

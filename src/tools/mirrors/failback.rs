@@ -1,4 +1,5 @@
-//! A client's part in a failback: it saves the records that the source never got, and then lets the brokers drop them.
+//! The client's part of a failback: it saves the records that the source never received, and then lets the brokers drop
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -15,10 +16,11 @@ use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_records::{BatchHeader, EndMarker, batches, records};
 
 /// For each partition, the first offset of the transactions that the source aborted when it took over, and the offsets
-/// that it never got.
+/// that it never received.
 pub type DivergedOffsets = BTreeMap<PartitionName, (Offset, Range<Offset>)>;
 
-/// Waits until all `topics` that have yet to be saved can be read. `waits_for` is told why they cannot.
+/// Waits until all `topics` that have yet to be saved can be read. Meanwhile, `waits_for` is set to the reason why they
+/// cannot.
 pub async fn await_diverged(
     client: &KafkaClient,
     (mirror, topics): (&str, &BTreeSet<String>),
@@ -42,7 +44,7 @@ pub async fn await_diverged(
             })
         });
         match ranges.collect() {
-            // A broker that lags has yet to see any failback.
+            // A lagging broker may not have seen the failback yet.
             Ok(ranges) if !facts.started.is_empty() => return Ok(ranges),
             outcome => *waits_for = obstacle(&facts, false).or(outcome.err()).unwrap_or_default(),
         }
@@ -79,8 +81,8 @@ fn obstacle(mirror: &MirrorDetails, is_saved: bool) -> Option<String> {
     errors.find(|it| ["source", "failback"].contains(&&*it.area) && (is_saved || it.group.is_none())).map(words::notice)
 }
 
-/// Writes the records that the source lacks or has aborted as lines of JSON, and counts them. Those that are aborted
-/// here too are left out.
+/// Writes the records that the source lacks or has aborted as JSON lines, and returns their count. Records that were
+/// also aborted in this cluster are omitted.
 pub async fn save_diverged(
     client: &KafkaClient,
     diverged: &DivergedOffsets,

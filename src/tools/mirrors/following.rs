@@ -1,4 +1,4 @@
-//! Follows a mirror until its topics have appeared, or are stopped. Both waits outlast brokers that die.
+//! Polls a mirror until its topics have been created, or their cutover is complete. Both waits survive broker failures.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,33 +11,33 @@ use ottla_admin::mirrors::{MirrorDetails, MirrorNotice, MirrorState};
 use ottla_base::ids::Offset;
 use ottla_client::{KafkaClient, RetryPolicy, is_retriable};
 
-/// Producers wait for the end of a stop.
+/// Kept short because producers are waiting for the cutover to finish.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// A report walks all partitions, so the pause is this many times as long as the answer took.
+/// A report covers all partitions, so the pause between polls is this multiple of the response time.
 const PAUSE_FACTOR: u32 = 5;
-/// For very large mirrors, the longest pause grows with their partitions.
+/// For very large mirrors, the maximum pause grows with the partition count.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
-/// After so long a broker that hangs is left for the next.
+/// After this long, an unresponsive broker is skipped in favour of the next.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a round of syncing may take to replace the notices about topics, if no later round shows that it has.
+/// How long to allow for a sync round to replace the topic notices, if no later round confirms that it has.
 const NOTICES_DELAY: Duration = Duration::from_secs(5);
-/// A report rounds the age of a round down to a multiple of this.
+/// A report rounds the age of a sync round down to a multiple of this.
 const AGE_RESOLUTION: Duration = Duration::from_millis(1);
-/// For so long the brokers that answer may not know of a command.
+/// For this long, the responding brokers may not know about a command yet.
 const COMMAND_DELAY: Duration = Duration::from_secs(10);
 
-/// A stop that was commanded.
+/// A cutover that has been requested.
 pub struct MirrorStop<'a> {
     pub mirror: &'a str,
     pub topics: BTreeSet<String>,
-    /// Those that another stop had ended before. This one must not speak for them.
+    /// The topics that an earlier cutover already completed. This cutover must not report on them.
     pub earlier: BTreeSet<String>,
-    /// It also takes the topics that the mirror finds meanwhile.
+    /// True if the cutover also covers topics that the mirror discovers in the meantime.
     pub is_of_everything: bool,
 }
 
-/// Reports of one mirror, none older than the one before it.
+/// Polls the status of one mirror, and never returns a report older than the previous one.
 pub(super) struct MirrorWatch<'a> {
     client: KafkaClient,
     mirror: &'a str,
@@ -46,8 +46,8 @@ pub(super) struct MirrorWatch<'a> {
 }
 
 impl MirrorStop<'_> {
-    /// Returns the mirror with the topics of the stop, once all are stopped. Until then `show` gets the progress, and
-    /// what the stop waits for.
+    /// Waits until all topics of the cutover are stopped, and returns the mirror with those topics. Until then, `show`
+    /// receives the progress and what the cutover is waiting for.
     pub async fn follow(
         &self,
         client: &KafkaClient,
@@ -79,8 +79,8 @@ impl MirrorStop<'_> {
     }
 }
 
-/// Waits until each of the `topics` exists or has an error, at most for `timeout`. The start must be acknowledged.
-/// Returns the mirror with those that exist, and a sentence for each that does not.
+/// Waits up to `timeout` until each of the `topics` exists or has an error. The start command must already be
+/// acknowledged. Returns the mirror with the topics that exist, and a message for each that does not.
 pub async fn await_start(
     client: &KafkaClient,
     mirror: &str,
@@ -96,7 +96,7 @@ pub async fn await_start(
         loop {
             let requested = env.now();
             last = watch.next(drop).await?;
-            // The notices of a round before the command may name an obstacle that is gone.
+            // Notices from a sync round before the command may describe a problem that no longer exists.
             let answered = last.sync.as_ref().and_then(|sync| sync.answered_ms).map(Duration::from_millis);
             let has_round_after =
                 |moment: Instant| answered.is_some_and(|ago| requested > moment + ago + AGE_RESOLUTION);
@@ -121,7 +121,7 @@ fn errors(mirror: &MirrorDetails) -> impl Iterator<Item = &MirrorNotice> {
     mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|notice| notice.is_error)
 }
 
-/// Those of the `topics` that the mirror lacks, each with its error.
+/// The `topics` that the mirror does not have, each with its error.
 fn missing<'a>(
     mirror: &'a MirrorDetails,
     topics: &'a BTreeSet<String>,
@@ -138,7 +138,7 @@ impl<'a> MirrorWatch<'a> {
         MirrorWatch { client, mirror, metadata_offset: 0, pause: Duration::ZERO }
     }
 
-    /// Asks until brokers answer; `retried` gets the errors until then.
+    /// Polls until the brokers respond. `retried` receives the errors until then.
     pub(super) async fn next(&mut self, mut retried: impl FnMut(String)) -> Result<MirrorDetails, String> {
         let env = self.client.env();
         loop {

@@ -1,6 +1,7 @@
-//! Mirrors of other clusters, as a client commands and follows them. The brokers copy, and carry out a stop.
+//! The client side of mirroring other clusters: sends commands and follows their progress. The brokers copy the data
+//! and perform the cutover.
 //!
-//! Invariant: every command can be repeated after a lost response, and every command after an interruption.
+//! Invariant: every command can be retried after a lost response or an interruption.
 
 mod choice;
 mod commands;

@@ -1,4 +1,4 @@
-//! Mirrors in sentences without their full stop, for commands and pages. Pure.
+//! Formats mirror status for the CLI and the console, as sentences without a final period. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use ottla_client::diagnostics::MirrorFigures;
 
 const UNKNOWN: &str = "unknown";
 
-/// `3 topics MIRRORING, 1 topic FAILED`. A topic with a failed partition counts as FAILED.
+/// Counts topics by state, such as `3 topics MIRRORING, 1 topic FAILED`. A topic with a failed partition counts as
+/// FAILED.
 pub fn states(mirror: &MirrorDetails) -> String {
     let mut counts = BTreeMap::<MirrorState, usize>::new();
     for figures in mirror.topics.iter().filter_map(|topic| MirrorFigures::of_topics([topic])) {
@@ -19,7 +20,8 @@ pub fn states(mirror: &MirrorDetails) -> String {
     Some(Vec::from_iter(parts).join(", ")).filter(|text| !text.is_empty()).unwrap_or_else(|| "no topics".into())
 }
 
-/// The end at the source, the end here, the lag and the time behind. A dash stands where a stop has ended the figure.
+/// Table cells for the source's end offset, the local end offset, the lag and the time behind. A dash replaces a value
+/// that no longer applies after the cutover.
 pub fn cells(figures: &MirrorFigures) -> [String; 4] {
     let known = |number: Option<i64>| number.map_or_else(|| UNKNOWN.to_owned(), grouped);
     if figures.state == MirrorState::Stopped {
@@ -29,13 +31,13 @@ pub fn cells(figures: &MirrorFigures) -> [String; 4] {
     [known(figures.source_end), known(figures.end), known(figures.lag), behind]
 }
 
-/// The states and the lag.
+/// A one-line summary of the topic states and the lag.
 pub fn progress(mirror: &MirrorDetails) -> String {
     let lag = MirrorFigures::of_topics(&mirror.topics).and_then(|figures| figures.lag);
     format!("{}, lag {}", states(mirror), lag.map_or(UNKNOWN.into(), grouped))
 }
 
-/// A notice after the topic, group or area that it is about.
+/// A notice, prefixed with the topic, group or area that it concerns.
 pub fn notice(notice: &MirrorNotice) -> String {
     match (&notice.group, &notice.topic) {
         (Some(group), _) => format!("group {group}: {}", notice.text),
@@ -44,7 +46,7 @@ pub fn notice(notice: &MirrorNotice) -> String {
     }
 }
 
-/// When the source has answered, and how many groups follow it.
+/// When the source last responded, and how many groups have their offsets synced.
 pub fn syncing(mirror: &MirrorDetails) -> String {
     let Some(sync) = &mirror.sync else {
         return "The sync status of topics, settings and groups is unknown: no broker has reported it".into();
@@ -59,7 +61,7 @@ pub fn syncing(mirror: &MirrorDetails) -> String {
     }
 }
 
-/// The patterns by which new topics of the source are taken.
+/// Describes the patterns that select which new source topics are mirrored.
 pub fn started(mirror: &MirrorDetails) -> String {
     let one = |TopicPatterns { include, exclude }: &TopicPatterns| {
         let include = if include.is_empty() { ".*".into() } else { include.join(",") };
@@ -73,7 +75,7 @@ pub fn started(mirror: &MirrorDetails) -> String {
     }
 }
 
-/// What a forced stop of these topics costs, as far as it is known.
+/// The known losses that a forced cutover of these topics would cause.
 pub fn losses(mirror: &MirrorDetails) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut unsure = 0_usize;

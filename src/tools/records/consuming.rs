@@ -1,8 +1,8 @@
-//! Prints the records of ranges, or those that a group assigns. Another thread prints, so that fetches and heartbeats
-//! go on meanwhile, however slow the output is.
+//! Prints the records of offset ranges, or of the partitions that a group assigns. A separate thread prints, so that
+//! fetches and heartbeats continue however slow the output is.
 //!
-//! Invariants: what a fetch brought is written before the next is waited for. A group's offsets pass only records that
-//! are written.
+//! Invariants: the records of one fetch are written before waiting for the next. A group's offsets advance only past
+//! records that have been written.
 
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -23,34 +23,34 @@ use ottla_client::{
     ReaderChanges, ResetPolicy, TopicInterest, TopicReader, Visible,
 };
 
-/// How long a write may go on after a stop was requested.
+/// How long a write may continue after a stop was requested.
 const WRITE_GRACE: Duration = Duration::from_secs(1);
-/// How often a member without records looks at the clock.
+/// How often an idle group member checks its timeout.
 const TICK: Duration = Duration::from_millis(100);
-/// How long a member with a timeout waits until it can read. A group waits 45 seconds for a member that has died.
+/// How long a member with a timeout waits to join and start reading. A group waits 45 seconds for a dead member.
 const JOIN_WAIT: Duration = Duration::from_secs(60);
-/// What a member holds of records that are fetched and not yet printed.
+/// A member's memory limit for records that are fetched but not yet printed.
 const GROUP_MEMORY_BYTES: usize = 256 << 20;
 
 /// One run of a consumer.
 pub struct Consumption {
     env: Env,
-    /// `None` while it prints.
+    /// `None` while the output thread is using the printer.
     printer: Option<RecordPrinter>,
     printed: u64,
-    /// The run ends when no record has come for so long.
+    /// The run ends when no record has arrived for this long.
     timeout: Option<Duration>,
     stop: StopRequest,
 }
 
-/// How a run has ended well.
+/// Why a run ended without an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConsumeEnd {
-    /// The ranges are read, or as many records as were wanted.
+    /// The ranges have been read completely, or the requested number of records was reached.
     Done,
     TimedOut,
     Stopped,
-    /// The reader of the output has gone.
+    /// The process reading the output has closed it.
     OutputClosed,
 }
 
@@ -59,7 +59,7 @@ impl Consumption {
         Consumption { env: env.clone(), printer: Some(printer), printed: 0, timeout, stop: stop.clone() }
     }
 
-    /// The number of records that are written.
+    /// The number of records that have been written.
     pub fn printed(&self) -> u64 {
         self.printed
     }
@@ -71,7 +71,8 @@ impl Consumption {
         }
     }
 
-    /// Prints ranges. A timeout is an error if records may be missing. `warn` gets what the reader has survived.
+    /// Prints the records of offset ranges. A timeout is an error if records may be missing. `warn` receives the
+    /// problems that the reader recovered from.
     pub async fn of_ranges(
         &mut self,
         client: &KafkaClient,
@@ -141,13 +142,13 @@ impl Consumption {
         Ok(ConsumeEnd::Done)
     }
 
-    /// The settings of a member that commits what it has printed.
+    /// The settings for a group member that commits the offsets of what it has printed.
     pub fn member_settings(group: &str, reset: ResetPolicy, visible: Visible) -> GroupConsumerSettings {
         let memory = Arc::new(Semaphore::new(GROUP_MEMORY_BYTES));
         GroupConsumerSettings { group: group.to_owned(), reset, commits_itself: true, visible, memory }
     }
 
-    /// Joins a group, prints, commits and leaves. The clients must share no connection. The timeout counts only while
+    /// Joins a group, prints, commits and leaves. The clients must not share a connection. The timeout runs only while
     /// the member can read.
     pub async fn of_group(
         &mut self,
@@ -211,7 +212,7 @@ impl Consumption {
         self.printer.as_ref().is_none_or(RecordPrinter::has_enough)
     }
 
-    /// Runs `work` on a thread that nothing waits for, because a write may block for ever. `None` if the run goes on.
+    /// Runs `work` on a detached thread, because a write may block forever. Returns `None` if the run continues.
     async fn print(
         &mut self,
         work: impl FnOnce(&mut RecordPrinter) -> ControlFlow<PrintEnd> + Send + 'static,
@@ -250,7 +251,7 @@ fn print_runs(printer: &mut RecordPrinter, runs: &[FetchedRun]) -> ControlFlow<P
     })
 }
 
-/// The records that come within one tick.
+/// The records that arrive within one tick.
 async fn take(env: &Env, reading: &mut ConsumerReading<'_>) -> Result<Vec<ConsumedRecord>, ClientError> {
     match reading.wait(env.now() + TICK).await? {
         true => Ok(reading.take(usize::MAX).await?.unwrap_or_default()),

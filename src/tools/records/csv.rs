@@ -1,7 +1,8 @@
-//! A record as one row of CSV (RFC 4180), for a spreadsheet. Pure.
+//! Formats a record as one CSV row (RFC 4180) for spreadsheets. Pure.
 //!
-//! Invariants: no cell begins like a formula, also if the spreadsheet splits the file at semicolons or tabs, as it does
-//! in many locales. It then ignores the quotes, so a cell can begin inside ours. A number is written unchanged.
+//! Invariants: no cell starts like a formula, even if the spreadsheet splits the file at semicolons or tabs, as it does
+//! in many locales. It then ignores the quotes, so one of its cells can start inside one of ours. Numbers are written
+//! unchanged.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -13,7 +14,7 @@ use super::record::ShownRecord;
 use ottla_base::phrases::{byte_size, is_deceptive};
 use ottla_base::timestamps::timestamp_text;
 
-/// Excel holds 32,767 UTF-16 units in a cell, and continues a longer text in other cells.
+/// An Excel cell holds 32,767 UTF-16 units, and longer text overflows into other cells.
 const CELL_UNITS_MAX: usize = 32_000;
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 const FOREIGN_SEPARATORS: [char; 4] = [';', '\t', '\r', '\n'];
@@ -44,7 +45,7 @@ impl CsvLayout {
         out
     }
 
-    /// Appends the row of a record whose key and value are decoded already. Null is an empty cell without quotes.
+    /// Appends the row for a record whose key and value are already decoded. Null is an empty cell without quotes.
     pub fn write(&self, out: &mut Vec<u8>, record: &ShownRecord<'_>) {
         self.write_cell(out, record.topic);
         let time = if record.timestamp_ms < 0 { String::new() } else { timestamp_text(record.timestamp_ms) };
@@ -71,7 +72,8 @@ impl CsvLayout {
         }
         let mut cell = String::new();
         let mut units = 0;
-        // Where a cell may have begun, as long as only characters have followed that a spreadsheet may drop.
+        // The position where a spreadsheet may have started a cell, as long as only characters that it may drop have
+        // followed.
         let mut cell_start = Some(0);
         for c in text.chars() {
             if units >= CELL_UNITS_MAX {
@@ -100,7 +102,7 @@ impl CsvLayout {
     }
 }
 
-/// Text as it is, JSON on one line without needless escapes, and binary data in hexadecimal.
+/// The text of a cell: plain text unchanged, JSON on one line without needless escapes, and binary data in hexadecimal.
 fn cell_text(bytes: &[u8]) -> Cow<'_, str> {
     match str::from_utf8(bytes) {
         Ok(text) if text.contains('\n') && is_json(text) => {
@@ -124,7 +126,7 @@ fn field_text(json: &str, path: &[String]) -> Option<String> {
     any_at(json, path, &keep).then(|| first.into_inner()).flatten().flatten()
 }
 
-/// True for a number as JSON writes it.
+/// True for a number in JSON syntax.
 fn is_number(text: &str) -> bool {
     text.len() <= CELL_UNITS_MAX
         && text.starts_with(|first: char| first == '-' || first.is_ascii_digit())

@@ -1,7 +1,7 @@
-//! What a consumer does to a record before it is printed: deserializing its key and value, and filtering it.
+//! Deserializes and filters consumed records before they are printed.
 //!
-//! Invariants: what cannot be deserialized stays as it is, and the reason goes with it. A registry that is unavailable
-//! ends the run instead, because no record would be deserialized or matched.
+//! Invariants: data that cannot be deserialized is left unchanged, with the reason attached. An unavailable registry
+//! ends the run instead, because no record could be deserialized or matched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType, WorkBudget};
 
-/// Most schemas that are kept, and most different warnings.
+/// The limits on cached schemas and on distinct warnings.
 const KNOWN_MAX: usize = 1000;
 const WARNINGS_MAX: usize = 10;
-/// Every 64-bit number may look like another schema ID. After so many wrong guesses, such data is taken as it is.
+/// Each 64-bit number may look like a different schema ID. After this many wrong guesses, such data is left undecoded.
 const CHANCE_MISSES_MAX: usize = 20;
 /// A field that is missing from this many records, and was never seen, is reported without waiting for the end.
 const FIELD_MISSES_MAX: usize = 10_000;
@@ -28,19 +28,19 @@ const FIELD_MISSES_MAX: usize = 10_000;
 type SchemaOutcome = Result<Arc<LoadedSchema>, SchemaLoadFailure>;
 type SchemaQuery = (SchemaRef, String, oneshot::Sender<SchemaOutcome>);
 
-/// Deserializes and filters records. Its calls block while a schema is loaded.
+/// Deserializes and filters records. Its methods block while a schema is being loaded.
 pub struct RecordView {
-    /// Whether the key and the value are printed deserialized. A condition deserializes what it needs in any case.
+    /// Whether the key and the value are printed deserialized. A condition deserializes what it needs regardless.
     pub decodes: [bool; 2],
     pub style: JsonStyle,
     /// For keys and values without a schema ID.
     pub proto_decoders: [Option<BareProtoDecoder>; 2],
-    /// All of them must hold.
+    /// A record must match all of these conditions.
     conditions: Vec<RecordCondition>,
     /// For each condition, the number of records that lacked its field; `None` once the field was seen or reported.
     field_misses: Vec<Option<usize>>,
     unseen_columns: Vec<UnseenColumn>,
-    /// The conditions that were reported because they met a value of another type.
+    /// The conditions for which a type mismatch has already been reported.
     mismatched: BTreeSet<usize>,
     pub(super) parts: [ViewedPart; 2],
     has_registry: bool,
@@ -48,7 +48,7 @@ pub struct RecordView {
     known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
     chance_misses: [usize; 2],
     warn: fn(&str),
-    /// With `None` for data without a schema ID.
+    /// The parts and schemas already warned about. `None` stands for data without a schema ID.
     warned: BTreeSet<(KeyOrValue, Option<SchemaRef>)>,
 }
 
@@ -83,17 +83,18 @@ pub(super) struct ViewedPart {
 pub(super) enum DecodingState {
     #[default]
     Unread,
-    /// It is null, or names no schema.
+    /// The data is null, or has no schema ID.
     Plain,
-    /// With the indexes of its Protobuf message.
+    /// Decoded with this schema and these Protobuf message indexes.
     Decoded(Arc<LoadedSchema>, Vec<i32>),
-    /// By the chosen Protobuf message type.
+    /// Decoded as the Protobuf message type that the user selected.
     DecodedWithoutId,
     Failed(String),
 }
 
 impl RecordView {
-    /// A view that prints and passes everything as it is. `warn` is told once about each schema whose records fail.
+    /// Creates a view that accepts every record and prints it unchanged. `warn` is called once for each schema whose
+    /// records fail to decode.
     pub fn new(env: &Env, schemas: SchemaLoader, warn: fn(&str)) -> RecordView {
         let (queries, mut requested) = mpsc::channel::<SchemaQuery>(1);
         let has_registry = schemas.0.is_ok();
@@ -161,7 +162,8 @@ impl RecordView {
         self.warn_of_missing_fields(FIELD_MISSES_MAX);
     }
 
-    /// Makes `record` the current one, and returns whether it matches. If so, the parts to be printed are read.
+    /// Makes `record` the current record, and returns whether it matches. If it does, the parts to be printed are
+    /// decoded.
     pub(super) fn accept(&mut self, record: &ShownRecord<'_>) -> Result<bool, String> {
         self.parts.iter_mut().for_each(|part| part.state = DecodingState::Unread);
         for at in 0..self.conditions.len() {

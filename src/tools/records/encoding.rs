@@ -22,7 +22,8 @@ pub struct RecordEncoder {
     schemas: SchemaLoader,
     topic: String,
     style: JsonStyle,
-    /// Of the key and of the value. A part without one is stored as it is, unless its line names a schema.
+    /// The schemas of the key and the value. A part without a schema is stored unchanged, unless its line specifies
+    /// one.
     pub parts: [Option<PartSchema>; 2],
     known: BTreeMap<(KeyOrValue, SchemaRef), Arc<LoadedSchema>>,
     /// For the key and the value: the schema and the message type of the previous record, and the type's indexes.
@@ -35,7 +36,7 @@ pub struct PartSchema {
     pub schema: Arc<LoadedSchema>,
     /// The Protobuf message type.
     pub message: Option<String>,
-    /// The user has named the schema, so the schema ID of a line does not replace it.
+    /// True if the user specified the schema, so a schema ID in a line does not override it.
     pub is_chosen: bool,
 }
 
@@ -99,7 +100,7 @@ impl RecordEncoder {
         }
     }
 
-    /// The prefix and the payload.
+    /// Serializes a key or value, and returns the schema ID prefix and the payload.
     fn serialized(
         &self,
         schema: &LoadedSchema,

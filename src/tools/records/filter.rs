@@ -1,7 +1,7 @@
 //! Conditions on the key, the value and the headers of a record. Pure.
 //!
-//! Invariants: a test takes time in proportion to the bytes that it looks at. A value that cannot be compared
-//! does not match, and the reason is kept for the caller to report.
+//! Invariants: a test takes time linear in the bytes that it examines. A value that cannot be compared does not match,
+//! and the reason is kept for the caller to report.
 
 use std::cell::OnceCell;
 use std::cmp::Ordering;
@@ -15,7 +15,8 @@ use ottla_records::Header;
 
 const POINTER_DEPTH_MAX: usize = 32;
 const COMPILED_BYTES_MAX: usize = 512 << 10;
-/// Each with the name of its test, and whether that is negated. Longer ones come before their prefixes.
+/// Each operator with the name of its test, and whether the test is negated. Longer operators come before their
+/// prefixes.
 const OPERATORS: [(&str, &str, bool); 10] = [
     (" contains ", "", false),
     ("==", "equals", false),
@@ -29,7 +30,7 @@ const OPERATORS: [(&str, &str, bool); 10] = [
     (">", "gt", false),
 ];
 
-/// One `--where`, such as `amount > 100`.
+/// One `--where` condition, such as `amount > 100`.
 #[derive(Clone, Debug)]
 pub struct RecordCondition {
     place: ConditionPlace,
@@ -39,7 +40,7 @@ pub struct RecordCondition {
 
 #[derive(Clone, Debug)]
 enum ConditionPlace {
-    /// With the path of a field, which is empty for the whole.
+    /// The key or the value, with the path of a field in it. An empty path means the whole key or value.
     Part(KeyOrValue, Vec<String>),
     Header(String),
 }
@@ -56,7 +57,7 @@ pub enum KeyOrValue {
 pub enum FilterTest {
     Finds(Regex),
     Equals(Operand),
-    /// It holds for either of the two results.
+    /// Matches if the comparison gives either of the two orderings.
     Compares(Operand, [Ordering; 2]),
 }
 
@@ -78,8 +79,8 @@ impl KeyOrValue {
 }
 
 impl FilterTest {
-    /// `test` is empty for "contains", or `regex`, `equals`, `lt`, `le`, `gt` or `ge`. A relative time counts from
-    /// `now_ms`.
+    /// Parses a test. `test` is empty for "contains", or is `regex`, `equals`, `lt`, `le`, `gt` or `ge`. Relative times
+    /// are based on `now_ms`.
     pub fn parse(test: &str, text: &str, now_ms: WallMillis) -> Result<FilterTest, String> {
         use Ordering::{Equal, Greater, Less};
         let finds = |pattern: &str, ignores_case| {
@@ -124,7 +125,7 @@ impl FilterTest {
         }
     }
 
-    /// Tests a field. The name of a union's branch does not hide its value.
+    /// Tests a JSON field. A union's branch name is skipped, so that its value is tested.
     pub fn holds_for_json(&self, json: &str, mismatch: &OnceCell<TypeMismatch>) -> bool {
         let json = union_branch(json).filter(|inner| !inner.starts_with(['{', '['])).unwrap_or(json);
         if matches!(self, FilterTest::Compares(..)) && (json == "null" || json.starts_with(['{', '['])) {
@@ -151,7 +152,7 @@ impl FilterTest {
 }
 
 impl RecordCondition {
-    /// A relative time counts from `now_ms`.
+    /// Parses a condition. Relative times are based on `now_ms`.
     pub fn parse(text: &str, now_ms: WallMillis) -> Result<RecordCondition, String> {
         let expected = "expected FIELD OPERATOR VALUE, such as 'amount > 100'. The operators are =, !=, <, \
                         <=, >, >=, ~, !~ and contains";
@@ -182,7 +183,7 @@ impl RecordCondition {
             ("value", path) => ConditionPlace::Part(KeyOrValue::Value, steps(path)),
             _ => ConditionPlace::Part(KeyOrValue::Value, steps(field)),
         };
-        // In a comparison, the quotes have a meaning.
+        // Comparisons keep the quotes, because they affect how the operand is compared.
         let operand = bare.filter(|_| matches!(test, "" | "regex")).unwrap_or(operand);
         Ok(RecordCondition { place, test: FilterTest::parse(test, operand, now_ms)?, is_negated })
     }
@@ -211,8 +212,8 @@ impl RecordCondition {
         }
     }
 
-    /// `bytes` are those of [`RecordCondition::part`], as JSON if they have a schema. What is missing matches no test,
-    /// and so every negated one.
+    /// Tests a record. `bytes` are those of [`RecordCondition::part`], as JSON if they have a schema. A missing field
+    /// matches no test, and therefore matches every negated one.
     pub(super) fn holds(&self, bytes: Option<&[u8]>, headers: &[Header]) -> Result<bool, TypeMismatch> {
         let mismatch = OnceCell::new();
         let is_null = |value: &str| value == "null" && !matches!(self.test, FilterTest::Equals(_));
@@ -237,7 +238,7 @@ impl RecordCondition {
     }
 }
 
-/// The steps of a field name such as `customer.id`, or of a JSON pointer such as `/customer/id`.
+/// The path segments of a field name such as `customer.id`, or of a JSON pointer such as `/customer/id`.
 pub fn field_path(name: &str) -> Option<Vec<String>> {
     match name {
         "" => None,
@@ -246,7 +247,7 @@ pub fn field_path(name: &str) -> Option<Vec<String>> {
     }
 }
 
-/// The steps of a JSON pointer such as `/items/0`.
+/// The path segments of a JSON pointer such as `/items/0`.
 fn json_pointer(text: &str) -> Option<Vec<String>> {
     let path = text.strip_prefix('/').filter(|path| path.split('/').count() <= POINTER_DEPTH_MAX)?;
     Some(path.split('/').map(|key| key.replace("~1", "/").replace("~0", "~")).collect())

@@ -1,4 +1,5 @@
-//! Warnings about input that is probably a mistake. Each is given once, and none stops a record.
+//! Warnings about input that is probably a mistake. Each is issued once, and none prevents a record from being
+//! produced.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use ottla_schemas::Framed;
 const SECONDS: std::ops::Range<WallMillis> = 1_000_000_000..10_000_000_000;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is still to be checked.
+/// Tracks which input checks have yet to run.
 pub struct InputChecks {
     warn: fn(&str),
     /// The subject of the topic's values, if it exists and the input is not serialized.

@@ -1,40 +1,41 @@
-//! Splits input into lines, as it arrives. Pure.
+//! Splits input into lines as it arrives. Pure.
 //!
-//! Invariants: how the input is cut into pieces changes no line. A line is given as soon as its end is there.
+//! Invariants: the lines do not depend on how the input is divided into chunks. A line is returned as soon as its
+//! terminator has arrived.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use ottla_base::phrases::byte_size;
 
-/// Below the size of a request that brokers take.
+/// Below the maximum request size that brokers accept.
 const LINE_BYTES_MAX: usize = 64 << 20;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// What a line is.
+/// The rules for splitting input into lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LineRules {
     /// A file as editors save it. Byte order marks and carriage returns before a line's end are dropped, blank lines
-    /// are passed over, and UTF-16 becomes UTF-8. A text without any line feed ends its lines with carriage returns.
+    /// are skipped, and UTF-16 is converted to UTF-8. In text without any line feed, carriage returns end the lines.
     Saved,
     /// All bytes up to a line feed.
     Exact,
-    /// As Java reads: a line ends with a line feed, a carriage return, or both.
+    /// As in Java: a line ends with a line feed, a carriage return, or both.
     Java,
 }
 
 /// The lines of one input.
 pub struct InputLines {
     rules: LineRules,
-    /// `None` until the first bytes have told it.
+    /// `None` until it has been detected from the first bytes.
     encoding: Option<InputEncoding>,
     undecoded: Vec<u8>,
     text: BytesMut,
-    /// So many bytes of `text` have no line end.
+    /// The number of leading bytes of `text` that are known to contain no line terminator.
     searched: usize,
     number: u64,
     is_ended: bool,
     is_after_return: bool,
-    /// Why nothing behind `text` can be read.
+    /// The error that prevents reading anything after `text`.
     fault: Option<&'static str>,
 }
 
@@ -59,7 +60,7 @@ impl InputLines {
         }
     }
 
-    /// Takes the next bytes. An empty piece ends the input.
+    /// Adds the next bytes. An empty piece marks the end of the input.
     pub fn feed(&mut self, piece: &[u8]) {
         self.is_ended |= piece.is_empty();
         self.undecoded.extend_from_slice(piece);
@@ -81,19 +82,19 @@ impl InputLines {
         }
     }
 
-    /// The number of the line that was last given or refused, from 1 on.
+    /// The 1-based number of the line that was last returned or rejected.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// The next line without its end; `None` until more is fed. After an error the input cannot be read on.
+    /// The next line without its terminator; `None` until more input is fed. After an error, no more lines can be read.
     pub fn next_line(&mut self) -> Option<Result<Bytes, String>> {
         loop {
             let mut line = match self.split()? {
                 Ok(line) if self.rules == LineRules::Saved => line,
                 other => return Some(other),
             };
-            // Files that were joined have the mark in their middle.
+            // Concatenated files can have a byte order mark in the middle.
             if line.starts_with(UTF8_MARK) {
                 line.advance(UTF8_MARK.len());
             }
@@ -137,7 +138,7 @@ impl InputLines {
 
     fn decode_utf16(&mut self, unit: fn([u8; 2]) -> u16) {
         let (mut pairs, _) = self.undecoded.as_chunks::<2>();
-        // The second half of a character may be still to come.
+        // The second half of a surrogate pair may not have arrived yet.
         if let Some((_, before)) = pairs.split_last().filter(|(last, _)| (0xd800..0xdc00).contains(&unit(**last))) {
             pairs = before;
         }

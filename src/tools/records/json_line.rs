@@ -1,14 +1,14 @@
-//! A record as one line of JSON. Pure.
+//! Writes and parses a record as one line of JSON. Pure.
 //!
 //! ```text
 //! {"topic":"t","partition":0,"offset":7,"timestamp":1,"key":null,"value":"text","headers":[{"key":"a","value":"b"}]}
 //! ```
 //!
-//! Bytes that are not UTF-8 stand in `key_base64` or `value_base64` instead, also in a header. In the line of
-//! a deserialized record, a key or value is nested JSON, followed by `_schema_id` and `_message`, or by `_error`.
+//! Bytes that are not UTF-8 are written to `key_base64` or `value_base64` instead, also in headers. In the line of a
+//! deserialized record, a key or value is nested JSON, followed by `_schema_id` and `_message`, or by `_error`.
 //!
-//! Invariants: a line that was written gives the same record when it is parsed. No number of a key or value passes
-//! through a float. A written line holds no character that commands a terminal.
+//! Invariants: parsing a written line gives back the same record. No number in a key or value is converted to a float.
+//! A written line contains no terminal control characters.
 
 use std::io::Write;
 
@@ -44,18 +44,18 @@ const RECORD_FIELDS: [&str; 15] = [
     "value_message",
     "value_error",
 ];
-/// An error lists only the fields that people write.
+/// An error message lists only the fields that users write by hand.
 const LISTED_FIELDS: usize = 9;
 const HEADER_FIELDS: [&str; 4] = ["key", "key_base64", "value", "value_base64"];
-/// Of a name that an error quotes.
+/// The maximum length of a field name that an error message quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 
 /// What a line says about its key or its value, other than the bytes.
 #[derive(Default)]
 pub(super) struct PartNote {
-    /// It was a JSON string, and has lost its quotes.
+    /// The part was a JSON string, and its quotes have been removed.
     pub is_string: bool,
-    /// It was Base64, or could not be deserialized, and so has its final form.
+    /// The part was Base64 or could not be deserialized, so it is already in its final form.
     pub is_binary: bool,
     pub schema: Option<SchemaRef>,
     pub message: Option<String>,
@@ -66,7 +66,7 @@ pub fn write_json_line(out: &mut Vec<u8>, record: &ShownRecord<'_>) {
     write_viewed_line(out, record, None);
 }
 
-/// `record` is the current one of `view`.
+/// Appends the line of `record`, which must be the current record of `view`.
 pub(super) fn write_viewed_line(out: &mut Vec<u8>, record: &ShownRecord<'_>, view: Option<&RecordView>) {
     write_decoded_line(out, record, |part| view?.field(record, part));
 }
@@ -96,10 +96,10 @@ pub fn write_decoded_line<'a>(
     out.extend_from_slice(b"]}\n");
 }
 
-/// The record of a line, which may also be written by hand: only the value must be there, a key or value that is no
-/// string is its exact text, the headers may be an object, and the timestamp may be a time of RFC 3339. Topic and
-/// offset have no effect. Also returns what the line says about the schemas of its key and value. The error names the
-/// field or the column.
+/// Parses a line into a record. The line may be written by hand: only the value is required, a key or value that is not
+/// a string is taken as its exact text, the headers may be an object, and the timestamp may be an RFC 3339 time. Topic
+/// and offset have no effect. Also returns what the line says about the schemas of its key and value. An error names
+/// the field or the column.
 pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
     let line = str::from_utf8(line).map_err(|error| format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1))?;
     if let Err(error) = serde_json::from_str::<IgnoredAny>(line) {
@@ -138,7 +138,7 @@ pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote
     Ok((record, notes))
 }
 
-/// `of_schema` are the schema ID, the message type and the error.
+/// Builds the note for a key or value. `of_schema` holds the schema ID, the message type and the error.
 fn note(name: &str, [plain, encoded]: [Option<&str>; 2], of_schema: &[Option<&str>]) -> Result<PartNote, String> {
     let given = |at: usize| of_schema[at].filter(|json| *json != "null");
     let id = |json: &str| {
@@ -189,7 +189,7 @@ fn write_decoded(out: &mut Vec<u8>, opening: &[u8], field: DecodedField<'_>) {
     }
 }
 
-/// Appends compact JSON, whose strings may still hold characters that command a terminal.
+/// Appends compact JSON, escaping any terminal control characters that its strings still contain.
 fn write_json(out: &mut Vec<u8>, json: &str) {
     if json.is_ascii() && !json.as_bytes().contains(&0x7f) {
         return out.extend_from_slice(json.as_bytes());
@@ -202,7 +202,8 @@ fn write_json(out: &mut Vec<u8>, json: &str) {
     }
 }
 
-/// `opening` ends within the name, which says how the bytes are written.
+/// Appends a field. `opening` ends inside the field name, because the name's suffix depends on how the bytes are
+/// encoded.
 fn write_field(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>) {
     out.extend_from_slice(opening);
     let Some(bytes) = bytes else { return out.extend_from_slice(b"\":null") };
@@ -211,14 +212,14 @@ fn write_field(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>) {
         return write_string(out, text);
     }
     out.extend_from_slice(b"_base64\":\"");
-    // It writes its last bytes when it is dropped.
+    // The encoder writes its last bytes when it is dropped.
     _ = base64::write::EncoderWriter::new(&mut *out, &BASE64_STANDARD).write_all(bytes);
     out.push(b'"');
 }
 
 fn write_string(out: &mut Vec<u8>, mut text: &str) {
     out.push(b'"');
-    // No other byte begins a character that is escaped.
+    // Only these bytes can start a character that must be escaped.
     let is_suspect = |byte: u8| matches!(byte, ..0x20 | b'"' | b'\\' | 0x7f | 0xc2 | 0xd8 | 0xe2 | 0xef);
     while let Some(at) = text.bytes().position(is_suspect) {
         out.extend_from_slice(&text.as_bytes()[..at]);
@@ -277,13 +278,13 @@ fn string(json: &str) -> Result<String, String> {
     serde_json::from_str(json).map_err(|error| cause(&error))
 }
 
-/// An error without its place.
+/// The message of a JSON error, without its line and column.
 fn cause(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause).to_owned()
 }
 
-/// The bytes that a field or its twin in Base64 gives; `None` if neither is there.
+/// The bytes of a field or of its Base64 counterpart; `None` if neither is present.
 fn bytes_of(name: &str, plain: Option<&str>, encoded: Option<&str>) -> Result<Option<Option<Bytes>>, String> {
     match (plain, encoded) {
         (None, None) => Ok(None),

@@ -1,7 +1,7 @@
-//! JSON as text: indented, and searched by a pointer, token by token. Pure.
+//! Indents and searches JSON text token by token. Pure.
 //!
-//! Invariants: no token is changed, so no number is rounded, and keys keep their order and their duplicates. The depth
-//! of a text takes no stack.
+//! Invariants: no token is changed, so numbers are never rounded, and keys keep their order and their duplicates. Stack
+//! usage does not depend on how deeply the text is nested.
 
 use std::borrow::Cow;
 
@@ -9,12 +9,12 @@ use serde::de::IgnoredAny;
 
 use ottla_base::phrases::is_deceptive;
 
-/// A line feed and the blanks of the deepest level. What lies deeper stays on its line.
+/// A line feed and the indentation of the deepest level. Anything nested deeper stays on one line.
 const INDENT: &str = "\n                                                                ";
 const DEPTH_MAX: usize = INDENT.len() / 2;
 const INDENTED_BYTES_MAX: usize = 4 << 20;
 
-/// What a piece of an indented text is.
+/// The kind of a piece of indented JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JsonPiece {
     Name,
@@ -25,25 +25,25 @@ pub enum JsonPiece {
     Frame,
 }
 
-/// The tokens of any text; they mean something only if it is JSON.
+/// A tokenizer that accepts any text. The tokens are meaningful only if the text is JSON.
 #[derive(Clone)]
 struct JsonTokens<'a> {
     rest: &'a str,
 }
 
-/// True for an object or an array that is valid.
+/// True for a valid JSON object or array.
 pub fn is_json(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// `None` unless the text [`is_json`], or if the result would be huge.
+/// The indented text. `None` unless the text [`is_json`], or if the result would be too large.
 pub fn indented(text: &str) -> Option<String> {
     let mut whole = is_json(text).then(String::new)?;
     indent(text, |_, piece| whole.push_str(if whole.len() > INDENTED_BYTES_MAX { "" } else { piece }));
     (whole.len() <= INDENTED_BYTES_MAX).then_some(whole)
 }
 
-/// Hands the pieces of a text that [`is_json`] to `put`.
+/// Indents a text that [`is_json`], passing each piece to `put`.
 pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
     let mut tokens = JsonTokens { rest: text }.peekable();
     let mut depth = 0usize;
@@ -66,7 +66,8 @@ pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
     }
 }
 
-/// True if the text [`is_json`], and `is_hit` says so of the text of a value at `path`: duplicate keys give several.
+/// True if the text [`is_json`] and `is_hit` returns true for the text of a value at `path`. With duplicate keys, there
+/// are several such values.
 pub fn any_at(text: &str, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> bool {
     JsonTokens { rest: text }.value_has(path, is_hit) && is_json(text)
 }
@@ -79,7 +80,7 @@ pub fn union_branch(json: &str) -> Option<&str> {
     (tokens.next()? == "}").then_some(value)
 }
 
-/// Only a type with a namespace can be told from a field name of plain JSON.
+/// True for a union branch name. Only a type with a namespace can be distinguished from a field name in plain JSON.
 fn is_branch_name(name: &str) -> bool {
     ["int", "long", "float", "double", "string", "bytes"].contains(&name)
         || name.rsplit_once('.').is_some_and(|(_, last)| last.starts_with(|c: char| c.is_ascii_uppercase()))
@@ -100,7 +101,7 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = &str> {
     JsonTokens { rest: text }
 }
 
-/// What a string says; any other value as it is.
+/// The content of a JSON string; any other value is returned unchanged.
 pub fn unquoted(value: &str) -> Cow<'_, str> {
     match value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inner) if inner.contains('\\') => serde_json::from_str(value).map_or(Cow::Borrowed(inner), Cow::Owned),
@@ -118,7 +119,7 @@ pub fn readable(text: &str) -> Cow<'_, str> {
     replace_escapes(text, |c| !is_deceptive(c) && c != '"' && c != '\\').into()
 }
 
-/// True if `is_hit` says so of the bytes, of their [`readable`] form, or of the text that all their escapes stand for.
+/// True if `is_hit` returns true for the bytes, for their [`readable`] form, or for the text with all escapes resolved.
 pub(super) fn any_spelling(bytes: &[u8], is_hit: impl Fn(&[u8]) -> bool) -> bool {
     let escaped = || Some(bytes).filter(|bytes| bytes.contains(&b'\\')).and_then(|bytes| str::from_utf8(bytes).ok());
     is_hit(bytes)
@@ -169,7 +170,7 @@ fn leading_escape(text: &str) -> Option<(char, usize)> {
 }
 
 impl<'a> JsonTokens<'a> {
-    /// Searches the next value, and passes it unless it has a hit.
+    /// Searches the next value, and skips over it unless it contains a match.
     fn value_has(&mut self, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> bool {
         let Some((wanted, below)) = path.split_first() else { return is_hit(self.value()) };
         if let Some(inner) = union_branch(self.rest).filter(|inner| union_branch(inner).is_none())
@@ -200,7 +201,7 @@ impl<'a> JsonTokens<'a> {
         false
     }
 
-    /// Passes the next value, and returns its text.
+    /// Consumes the next value, and returns its text.
     fn value(&mut self) -> &'a str {
         let whole = self.rest;
         let mut depth = 0isize;

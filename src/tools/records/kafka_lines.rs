@@ -1,4 +1,4 @@
-//! The properties with which Kafka's console producer reads lines, and its console consumer prints them. Pure.
+//! The properties that control how Kafka's console producer reads lines and how its console consumer prints them. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use super::layout::{FieldDecoder, LineLayout, PrintedColumn};
 use super::record::OutgoingRecord;
 use ottla_records::Header;
 
-/// How the properties of the reader and of the formatter begin. An unknown one that begins so is a mistake. Scripts
-/// also give these two what is meant for a client or for another tool, and Kafka lets that pass.
+/// The prefixes of reader and formatter properties. An unknown property with such a prefix is an error. Scripts also
+/// pass properties that are meant for a client or another tool, and Kafka tolerates those.
 const OF_READER: [&str; 5] = ["parse.", "key.sep", "headers.", "null.", "ignore."];
 const OF_FORMATTER: [&str; 7] = ["print.", "key.sep", "key.des", "value.des", "headers.", "null.", "line."];
 
-/// In the order in which they are printed.
+/// The properties that enable columns, in the order in which the columns are printed.
 const COLUMNS: [(&str, PrintedColumn); 8] = [
     ("print.timestamp", PrintedColumn::TypedTimestamp),
     ("print.partition", PrintedColumn::NamedPartition),
@@ -28,7 +28,7 @@ const COLUMNS: [(&str, PrintedColumn); 8] = [
 
 /// Reads a line as headers, a key and a value, of which the first two are optional.
 pub struct KafkaLineReader {
-    /// What ends the headers, and what ends the key; `None` if lines do not have that part.
+    /// The delimiters that end the headers and the key; `None` if lines do not have that part.
     headers_end: Option<String>,
     key_end: Option<String>,
     between_headers: Regex,
@@ -37,11 +37,12 @@ pub struct KafkaLineReader {
     ignores_errors: bool,
 }
 
-/// Properties that are taken one by one, so that those which nothing takes can be named.
+/// Properties that are removed as they are read, so that unrecognized ones can be reported.
 struct UnreadProperties(BTreeMap<String, String>);
 
 impl KafkaLineReader {
-    /// The error names a property. `warn` is told of each property that is not meant for a reader.
+    /// Creates a reader from its properties. An error names the invalid property. `warn` is called for each property
+    /// that is not meant for a reader.
     pub fn new(properties: BTreeMap<String, String>, warn: fn(&str)) -> Result<KafkaLineReader, String> {
         let mut unread = UnreadProperties(properties);
         let names = ["key.separator", "headers.delimiter", "headers.separator", "headers.key.separator", "null.marker"];
@@ -105,7 +106,8 @@ impl KafkaLineReader {
     }
 }
 
-/// The layout of Kafka's default formatter. The error names a property. `warn` is told of each foreign one.
+/// The layout of Kafka's default formatter. An error names the invalid property. `warn` is called for each property
+/// that is not meant for a formatter.
 pub fn kafka_layout(
     properties: BTreeMap<String, String>,
     is_terminal: bool,
@@ -141,7 +143,7 @@ pub fn kafka_layout(
     unread.finish(&OF_FORMATTER, "formatter", warn).map(|()| layout)
 }
 
-/// Removes a boolean property and returns its value. As in Kafka, every word but true is false.
+/// Removes a boolean property and returns its value. As in Kafka, any value other than true is false.
 pub fn take_switch(properties: &mut BTreeMap<String, String>, name: &str, default: bool) -> bool {
     properties.remove(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"))
 }

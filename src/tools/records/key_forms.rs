@@ -1,18 +1,18 @@
-//! The bytes that the versions of a key schema give a key that a person typed. Pure.
+//! Serializes a key that the user typed with each version of the key schema. Pure.
 
 use std::sync::Arc;
 
 use super::schema_loader::LoadedSchema;
 use ottla_schemas::json::Json;
 
-/// Every subset of so many fields is tried. Beyond that, they are left out only all at once.
+/// Every subset of up to this many optional fields is tried. Further fields are omitted only all at once.
 const OPTIONAL_FIELDS_MAX: usize = 8;
 
-/// The names that lead to a field of nested objects.
+/// The path to a field in nested objects.
 type KeyFieldPath = Vec<String>;
 
 /// For each schema that the key fits: its bytes with the schema ID, and the bare payload. A field that has its default
-/// value is left out for the versions that lack it, because their records are read with that default.
+/// value is omitted for the versions that lack it, because their records are read with that default.
 pub fn serialized_keys(schemas: &[Arc<LoadedSchema>], text: &str) -> Result<Vec<[Vec<u8>; 2]>, String> {
     let value = Json::parse(text).ok();
     let given = Vec::from_iter(value.iter().cloned().chain([Json::String(text.to_owned())]));

@@ -19,7 +19,7 @@ use ottla_security::acl::Operation;
 
 const SAMPLED_PARTITIONS: PartitionIndex = 8;
 const SAMPLED_RECORDS: usize = 16;
-/// For reading the sample, and for loading each schema.
+/// The timeout for reading the sample, and for loading each schema.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Keys with their partitions.
@@ -27,7 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 pub struct KeySample(pub(super) BTreeSet<(Vec<u8>, PartitionIndex)>);
 
 impl KeySample {
-    /// The oldest and the newest keys. `None` if the client may not read the topic. `warn` is told of a failed read.
+    /// Samples the oldest and the newest keys. `None` if the client may not read the topic. `warn` is called if a read
+    /// fails.
     pub async fn of_both_ends(client: &KafkaClient, topic: &str, warn: fn(&str)) -> Option<KeySample> {
         let found = client.describe_topics(Some(&[topic]), true).await.ok()?.pop()?;
         let count = found.operations.contains(&Operation::Read).then_some(found.partitions.len() as PartitionIndex)?;
@@ -49,8 +50,9 @@ impl KeySample {
         Some(sample)
     }
 
-    /// Adds the schemas that the keys name and `schemas` lacks. They may belong to another subject, as in a copied
-    /// topic. Fails if most keys have a schema, and one cannot be loaded. Returns the reason why that is not known.
+    /// Adds the schemas that the keys refer to and `schemas` lacks. They may belong to another subject, as in a copied
+    /// topic. Fails if most keys have a schema and one cannot be loaded. If it is unclear whether the keys have a
+    /// schema, returns the reason.
     pub async fn add_schemas(
         &self,
         schemas: &mut Vec<Arc<LoadedSchema>>,
@@ -84,7 +86,7 @@ impl KeySample {
         Ok(None)
     }
 
-    /// True if every key with this schema's ID is exactly one of its values.
+    /// True if every key with this schema's ID decodes to exactly one value of the schema.
     fn all_fit(&self, schema: &LoadedSchema) -> bool {
         self.framed().filter(|framed| framed.schema == schema.id).all(|framed| {
             let mut json = String::new();

@@ -1,4 +1,4 @@
-//! A record as one line of text. Pure.
+//! Formats a record as one line of text. Pure.
 
 use std::io::Write;
 
@@ -10,7 +10,7 @@ use ottla_schemas::json::java_double;
 /// The last millisecond of the year 9999.
 const TIME_MAX_MS: i64 = 253_402_300_799_999;
 
-/// The columns of a line, and what stands between them.
+/// The columns of a line, and the separators between them.
 pub struct LineLayout {
     pub separator: String,
     pub(super) columns: Vec<PrintedColumn>,
@@ -20,9 +20,9 @@ pub struct LineLayout {
     pub(super) key_decoder: FieldDecoder,
     pub(super) value_decoder: FieldDecoder,
     pub(super) header_decoder: FieldDecoder,
-    /// Control characters and bytes that are not UTF-8 are written as escapes.
+    /// If true, control characters and invalid UTF-8 are escaped.
     pub(super) is_terminal: bool,
-    /// Tabs and line feeds are not among those.
+    /// If true, tabs and line feeds are exempt from escaping.
     pub(super) keeps_line_breaks: bool,
 }
 
@@ -48,19 +48,19 @@ pub enum PrintedColumn {
     Value,
 }
 
-/// How the bytes of a key or value are read: as they are, or as one of Kafka's deserializers does.
+/// How the bytes of a key or value are interpreted: unchanged, or as by one of Kafka's deserializers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FieldDecoder {
     Raw,
     String,
-    /// Of so many bytes.
+    /// An integer of this many bytes.
     Integer(usize),
     Double,
     Float,
 }
 
 impl LineLayout {
-    /// Columns with tabs between them.
+    /// Creates a layout with tab-separated columns.
     pub fn new(columns: Vec<PrintedColumn>, is_terminal: bool) -> LineLayout {
         LineLayout {
             separator: "\t".into(),
@@ -76,7 +76,7 @@ impl LineLayout {
         }
     }
 
-    /// Appends the line of a record. After an error, which is that of a decoder, a part of it is there.
+    /// Appends the line for a record. If a decoder fails, part of the line has already been appended.
     pub(super) fn write(&self, out: &mut Vec<u8>, record: &ShownRecord<'_>) -> Result<(), String> {
         let ShownRecord { partition, offset, timestamp_ms, .. } = *record;
         for (place, column) in self.columns.iter().enumerate() {

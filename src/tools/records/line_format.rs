@@ -18,15 +18,15 @@ pub struct LineFormat {
     pub meaning: LineMeaning,
     /// The partition of every record.
     pub partition: Option<PartitionIndex>,
-    /// Every record gets these, behind its own.
+    /// Headers that are appended to every record, after its own.
     pub headers: Vec<Header>,
-    /// The clock, and the milliseconds after which a record is due, counted from when its line is read.
+    /// The clock, and the delivery delay in milliseconds, measured from when a record's line is read.
     pub delay: Option<(Env, i64)>,
 }
 
 /// What a line holds.
 pub enum LineMeaning {
-    /// A value, for this key.
+    /// A value, which is produced with this fixed key.
     Value(Option<Bytes>),
     /// A key, the separator and a value. The separator is not empty.
     KeyAndValue {
@@ -42,7 +42,7 @@ pub enum LineMeaning {
 }
 
 impl LineFormat {
-    /// The record of a line. The error says what is wrong with it.
+    /// Parses a line into a record. An error says what is wrong with the line.
     pub(super) fn parse(&self, line: Bytes) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
         let mut notes = Default::default();
         let plain = |key, value| OutgoingRecord { key, value, ..OutgoingRecord::default() };
@@ -71,7 +71,8 @@ impl LineFormat {
         Ok((record, notes))
     }
 
-    /// Without the blanks that an editor leaves at the end of a text. In other data they may be any byte.
+    /// Removes the trailing whitespace that editors leave in text. Other data is left unchanged, because any byte in it
+    /// may be significant.
     fn trimmed(&self, mut rest: Bytes) -> Bytes {
         let length = rest.trim_ascii_end().len();
         let is_text = |text: &str| !text.contains(|c: char| c.is_control() && !c.is_ascii_whitespace());

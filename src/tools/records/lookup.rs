@@ -19,11 +19,11 @@ use ottla_schemas::{Framed, SchemaType};
 
 const FIRST_WINDOW: Offset = 1000;
 
-/// The bytes that one key may have in a topic.
+/// The serialized forms that one key may have in a topic.
 #[derive(Default)]
 pub struct KeyForms {
     pub stored: BTreeSet<Vec<u8>>,
-    /// Those that count only in a record whose key schema is named in a header.
+    /// The forms that match only in a record whose key schema is given in a header.
     pub with_header: BTreeSet<Vec<u8>>,
     pub json: JsonKeys,
 }
@@ -43,7 +43,8 @@ pub struct KeyLookup {
 }
 
 impl KeyLookup {
-    /// Unless `searches_all`, a value in a partition that a usual partitioner chooses ends the search.
+    /// Looks up a key. Unless `searches_all`, the search ends once a value is found in a partition that a common
+    /// partitioner would choose.
     pub async fn of(
         client: &KafkaClient,
         topic: &str,
@@ -85,7 +86,7 @@ impl KeyForms {
 }
 
 impl JsonKeys {
-    /// Adds a key that a person typed, if one of the topic's key `schemas` is a JSON Schema.
+    /// Adds a key that the user typed, if one of the topic's key `schemas` is a JSON Schema.
     pub fn add(&mut self, schemas: &[Arc<LoadedSchema>], text: &str) {
         if schemas.iter().any(|schema| schema.schema_type == SchemaType::Json)
             && text.trim_start().starts_with(['{', '['])
@@ -94,7 +95,7 @@ impl JsonKeys {
         }
     }
 
-    /// Reads the whole topic, and returns the bytes with which it stores these keys.
+    /// Reads the whole topic, and returns the byte sequences in which these keys are stored.
     pub async fn spellings(
         &self,
         client: &KafkaClient,
@@ -123,7 +124,7 @@ impl JsonKeys {
     }
 }
 
-/// The same text for all spellings of a JSON value. Numbers keep their digits.
+/// A canonical text that is the same for all spellings of a JSON value. Numbers keep their digits.
 fn canonical(text: &str) -> Option<String> {
     fn sort(value: &mut Json) {
         match value {

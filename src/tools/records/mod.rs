@@ -1,5 +1,5 @@
-//! Records on their way between people and topics: the engines of `ottla produce` and `ottla consume`, of Kafka's two
-//! console tools, and of the web console's pages of records.
+//! Reading and writing records for users: the logic behind `ottla produce`, `ottla consume`, Kafka's two console tools,
+//! and the web console's record pages.
 //!
 //! ```text
 //!  producing   input_lines ─> line_format, kafka_lines, json_line ─> encoding, input_checks ─> producer

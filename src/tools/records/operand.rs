@@ -12,17 +12,17 @@ use ottla_base::ids::WallMillis;
 
 const NUMBER_EXAMPLES: &str = "a number such as 99.50 or 1,000";
 const TIME_EXAMPLES: &str = "a time such as 2026-02-05 19:14:00 or -1h";
-/// Of a value that a message quotes.
+/// The maximum length of a value that a message quotes.
 const QUOTED_CHARS_MAX: usize = 40;
 
 /// The right side of `=`, `<` and the other comparisons.
 #[derive(Clone, Debug)]
 pub struct Operand {
-    /// With its quotes, if it has any.
+    /// The operand as typed, including any quotes.
     typed: String,
     text: String,
     meaning: TypedValue,
-    /// The last nanosecond of a date or a month, which equals every time within it.
+    /// For a date or a month, its last nanosecond. The operand equals every time within the period.
     period_end: Option<i128>,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct ComparedValue<'a> {
     pub is_json_number: bool,
 }
 
-/// A value that cannot be compared with an operand. It prints as a sentence with the remedy.
+/// A value that cannot be compared with an operand. Displays as a sentence that includes the remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TypeMismatch {
     operand: String,
@@ -58,7 +58,7 @@ pub(super) fn inside_quotes(text: &str) -> Option<&str> {
 }
 
 impl Operand {
-    /// A relative time, such as `-1h`, counts from `now_ms`.
+    /// Parses an operand. A relative time, such as `-1h`, is based on `now_ms`.
     pub(super) fn parse(typed: &str, now_ms: WallMillis) -> Operand {
         let text = inside_quotes(typed).unwrap_or(typed);
         let meaning = match relative_time(text, now_ms) {
@@ -73,7 +73,7 @@ impl Operand {
         }
     }
 
-    /// Without its quotes.
+    /// The operand without its quotes.
     pub fn text(&self) -> &str {
         &self.text
     }
@@ -110,7 +110,7 @@ impl Operand {
         let as_text = || {
             let is_text = match (&meaning, &self.meaning) {
                 (TypedValue::Text, TypedValue::Text) => true,
-                // A text that begins with a date is in the order of its date.
+                // Text that starts with a date sorts by that date.
                 (TypedValue::Text, TypedValue::Time(_)) if starts_with_year(text) && starts_with_year(&self.text) => {
                     true
                 }
@@ -146,7 +146,7 @@ impl Operand {
             {
                 return Ok(false);
             }
-            // Some identifiers are all digits, and others of the same kind are not.
+            // Some identifiers consist only of digits, while others in the same field do not.
             (TypedValue::Number(_), TypedValue::Text) if self.check_ordered().is_ok() => return Ok(false),
             _ => {}
         }

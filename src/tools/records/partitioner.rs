@@ -1,4 +1,4 @@
-//! The hashes by which the common clients choose the partition of a key. Pure.
+//! The hash functions that common Kafka clients use to choose the partition for a key. Pure.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub enum Partitioner {
 impl Partitioner {
     pub const ALL: [Partitioner; 3] = [Partitioner::Murmur2, Partitioner::Crc32, Partitioner::Fnv1a];
 
-    /// Also accepts the values of librdkafka's `partitioner`.
+    /// Parses a partitioner name. Also accepts the values of librdkafka's `partitioner`.
     pub fn named(name: &str) -> Result<Partitioner, &'static str> {
         match name.trim().trim_end_matches("_random") {
             "murmur2" | "java" => Ok(Partitioner::Murmur2),
@@ -33,12 +33,12 @@ impl Partitioner {
         ["murmur2", "crc32", "fnv1a"][self as usize]
     }
 
-    /// The partitioner that has placed nine in ten of these keys in their partitions, if there is one.
+    /// The partitioner that matches the partitions of at least 90% of the sampled keys, if there is one.
     pub fn detect(sample: &BTreeSet<(Vec<u8>, PartitionIndex)>, count: PartitionIndex) -> Option<Partitioner> {
         Partitioner::ALL.into_iter().find(|partitioner| partitioner.hits(sample, count) * 10 >= sample.len() * 9)
     }
 
-    /// How many of these keys are in the partition that it selects.
+    /// The number of sampled keys that are in the partition that this partitioner selects.
     pub(super) fn hits(self, sample: &BTreeSet<(Vec<u8>, PartitionIndex)>, count: PartitionIndex) -> usize {
         sample.iter().filter(|(key, partition)| self.partition(key, count) == *partition).count()
     }

@@ -1,4 +1,4 @@
-//! A place in a partition, as people write it. Pure.
+//! A position in a partition, as users specify it. Pure.
 
 use crate::quantities::{parse_count, parse_span_ms, parse_time};
 use ottla_base::ids::{Offset, WallMillis};
@@ -14,8 +14,8 @@ pub enum LogPosition {
 }
 
 impl LogPosition {
-    /// Reads `start`, `end`, an offset, a time of RFC 3339, a date (its midnight in UTC), a span before `now_ms` such
-    /// as `-2h`, or `@` and milliseconds since 1970. The error says what is expected, and does not quote the text.
+    /// Parses `start`, `end`, an offset, an RFC 3339 time, a date (midnight UTC), a duration before `now_ms` such as
+    /// `-2h`, or `@` followed by milliseconds since 1970. The error says what is expected, and does not quote the text.
     pub fn parse(text: &str, now_ms: WallMillis) -> Result<LogPosition, String> {
         let text = text.trim();
         let found = match text {

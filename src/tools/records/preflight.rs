@@ -14,7 +14,7 @@ const PIECE_BYTES: usize = 64 << 10;
 #[derive(Default)]
 pub(crate) struct InputSurvey {
     pub records: u64,
-    /// Of the records that have a timestamp.
+    /// The oldest timestamp among the records that have one.
     pub oldest: Option<(WallMillis, u64)>,
     pub highest_partition: Option<(PartitionIndex, u64)>,
 }
@@ -22,7 +22,7 @@ pub(crate) struct InputSurvey {
 /// Rejects a record that its topic would not accept.
 pub(crate) type RecordCheck<'a> = &'a dyn Fn(&OutgoingRecord) -> Result<(), String>;
 
-/// The error names the line. Without `check`, the records are only parsed and counted.
+/// Surveys all lines of an input. An error names the line. Without `check`, the records are only parsed and counted.
 pub(crate) async fn survey_lines(
     format: &LineFormat,
     mut encoder: Option<RecordEncoder>,

@@ -14,9 +14,10 @@ use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 
-/// What a pipe holds.
+/// The capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
-/// A value of 8 bytes may be a 64-bit number. One that begins with a schema ID up to this is more likely serialized.
+/// An 8-byte value may be a 64-bit number, but if it starts with a schema ID up to this limit, it is more likely to be
+/// serialized with a schema.
 const LIKELY_SCHEMA_ID_MAX: i32 = 10_000;
 
 /// How a record is printed.
@@ -27,22 +28,22 @@ pub enum PrintFormat {
     Text(Box<LineLayout>),
 }
 
-/// An output with its buffer. Its calls block.
+/// A buffered output for records. Its methods block.
 pub struct RecordPrinter {
     pub view: Option<RecordView>,
-    /// In a text, a schema ID follows its key or value after this.
+    /// In text output, the separator between a key or value and the schema ID that follows it.
     pub id_separator: Option<String>,
-    /// Is called with a hint at the first record that is printed with its schema ID, as it is stored.
+    /// Called with a hint on the first record that is printed undecoded although it has a schema ID.
     pub on_serialized: Option<fn(&str)>,
-    /// The sorted positions of the only records to print, and how many of them have come.
+    /// The sorted positions of the only records to print, and how many of them have been seen.
     pub(super) selection: Option<(Vec<(PartitionIndex, Offset)>, usize)>,
     format: PrintFormat,
     output: Box<dyn Write + Send>,
     buffer: Vec<u8>,
-    /// Records in the buffer, and records that are written. Those that were passed over count too.
+    /// The counts of buffered and written records, including skipped ones.
     buffered: u64,
     written: u64,
-    /// Those among them that were filtered out.
+    /// How many of the buffered and written records were filtered out.
     unmatched: u64,
     records_max: u64,
     on_undecodable: Option<fn(&str)>,
@@ -51,7 +52,7 @@ pub struct RecordPrinter {
 /// Why no more records are printed.
 pub(super) enum PrintEnd {
     Enough,
-    /// The reader of the output has gone.
+    /// The process reading the output has closed it.
     Closed,
     Failed(String),
 }
@@ -76,7 +77,7 @@ impl RecordPrinter {
         }
     }
 
-    /// From now on, a record that a deserializer cannot read is reported and left out, and is no failure.
+    /// From now on, a record that a deserializer cannot read is reported and skipped instead of causing a failure.
     pub fn pass_over_undecodable(&mut self, report: fn(&str)) {
         self.on_undecodable = Some(report);
     }
@@ -89,7 +90,7 @@ impl RecordPrinter {
         (self.written + self.buffered).saturating_sub(self.unmatched) >= self.records_max
     }
 
-    /// Nothing is known to be written before [`RecordPrinter::flush`].
+    /// Prints a record. It is not guaranteed to be written until [`RecordPrinter::flush`].
     pub(super) fn print(&mut self, record: &ShownRecord<'_>) -> ControlFlow<PrintEnd> {
         let before = self.buffer.len();
         let place = |why: String| format!("{}-{}, offset {}: {why}", record.topic, record.partition, record.offset);
@@ -168,7 +169,7 @@ impl RecordPrinter {
                 _ => {}
             }
         }
-        // A null has the column of a schema ID too.
+        // A null also gets a schema ID column.
         let null = self.id_separator.as_ref().map(|separator| format!("{0}{separator}{0}", layout.null));
         let is_for_people = layout.is_terminal && view.style == JsonStyle::Readable;
         let [key, value] = KeyOrValue::BOTH.map(|part| match view.decodes[part as usize] {

@@ -1,8 +1,8 @@
-//! The producer of one topic: it places records as Kafka's producer does, and sends them in rounds of one batch for
-//! each partition. The next round is filled while the last is on its way.
+//! A producer for one topic. It partitions records as Kafka's producer does, and sends them in rounds of one batch per
+//! partition. The next round is filled while the previous one is in flight.
 //!
-//! Invariants: every record is stored once, and those of a partition in their order. When a record fails, all that
-//! were pushed before it are stored, and no further round is sent.
+//! Invariants: every record is stored once, and order is preserved within a partition. When a record fails, all records
+//! pushed before it are stored, and no further round is sent.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -31,21 +31,21 @@ use ottla_security::acl::Operation;
 /// A batch is smaller than this and than the topic's limit, unless it has only one record.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 const ROUND_BYTES_MAX: usize = 8 << 20;
-/// Records without a key stay with one partition for so many bytes, so a small input keeps its order.
+/// Records without a key stick to one partition for this many bytes, so a small input keeps its order.
 const STICKY_BYTES: usize = 256 << 10;
-/// How long the partitions of the topic are taken to be the same.
+/// How long the topic's partition metadata is cached.
 const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(60);
-/// A broker that is creating a topic may answer as one that never will.
+/// A broker that is still creating a topic may return the same response as one that will never create it.
 const CREATION: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(3), ..RetryPolicy::DEFAULT };
 
-/// An idempotent producer with `acks=all`. Nothing is known to be stored before [`TopicProducer::flush`].
+/// An idempotent producer with `acks=all`. Records are not guaranteed to be stored until [`TopicProducer::flush`].
 pub struct TopicProducer {
     client: KafkaClient,
     topic: String,
     codec: Codec,
-    /// Whether each partition has a leader, and when that was asked.
+    /// Whether each partition has a leader, and when that was last queried.
     partitions: (Vec<bool>, Instant),
-    /// The partition of records without a key, and the bytes that it is still to get.
+    /// The sticky partition for records without a key, and the bytes remaining before it changes.
     sticky: (PartitionIndex, usize),
     is_round_robin: bool,
     partitioner: Partitioner,
@@ -62,18 +62,18 @@ pub struct TopicProducer {
     on_refusal: Option<RefusalReport>,
 }
 
-/// Is told the line of a record that the broker has refused, and why.
+/// A callback that receives the line number of a record that the broker rejected, and the reason.
 pub type RefusalReport = fn(u64, &str);
 
 /// The first record that was not acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProduceFailure {
-    /// The number that the record was pushed with.
+    /// The line number that the record was pushed with.
     pub line: u64,
     pub why: String,
-    /// Records that were pushed after it, and are stored in other partitions.
+    /// The number of records that were pushed after it and are stored in other partitions.
     pub stored_later: u64,
-    /// Records that may be stored or not, because no answer came.
+    /// The number of records that may or may not be stored, because no response arrived.
     pub in_doubt: u64,
 }
 
@@ -83,7 +83,7 @@ struct LinesBatch {
     lines: Vec<u64>,
 }
 
-/// One round, and what became of it.
+/// One round of batches, and its outcome.
 #[derive(Default)]
 struct ProducerRound {
     numbering: ProducerNumbering,
@@ -98,7 +98,8 @@ struct ProducerRound {
 }
 
 impl TopicProducer {
-    /// Looks the topic up, which creates it if the broker allows that. The error names a topic that does not exist.
+    /// Creates a producer. Looking up the topic auto-creates it if the broker allows that. Fails with the topic's name
+    /// if it does not exist.
     pub async fn open(client: &KafkaClient, topic: &str, codec: Codec) -> Result<TopicProducer, String> {
         let found = created_topic(client, topic).await?.ok_or_else(|| {
             format!("topic {topic} does not exist and was not auto-created; create it with `ottla topics create`")
@@ -127,7 +128,8 @@ impl TopicProducer {
         })
     }
 
-    /// From now on, a record that is refused for its size or content is reported and left out, and is no failure.
+    /// From now on, a record that is rejected for its size or content is reported and skipped instead of causing a
+    /// failure.
     pub fn pass_over_refused(&mut self, report: RefusalReport) {
         self.on_refusal = Some(report);
     }
@@ -160,14 +162,14 @@ impl TopicProducer {
         self.stored
     }
 
-    /// Partition and offset of the last record of the last batch that was acknowledged; the offset is -1 if the leader
-    /// does not tell it.
+    /// The partition and offset of the last record in the last acknowledged batch. The offset is -1 if the leader does
+    /// not report it.
     pub fn last_stored(&self) -> Option<(PartitionIndex, Offset)> {
         self.last_stored
     }
 
-    /// Takes a record, and waits only if a round is full. `line` must rise from record to record; a failure names it.
-    /// The failure may be that of an earlier record, and it ends the producer.
+    /// Adds a record, and waits only if a round is full. `line` must increase with each record, and identifies it in a
+    /// failure. The failure may belong to an earlier record, and it is fatal for the producer.
     pub async fn push(&mut self, line: u64, record: &OutgoingRecord) -> Result<(), ProduceFailure> {
         self.failure.clone().map_or(Ok(()), Err)?;
         if self.open.is_empty() {
@@ -186,13 +188,14 @@ impl TopicProducer {
             self.dispatch().await?;
         }
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| self.client.env().wall_ms());
-        // From a base of -1, the largest timestamp would be too far.
+        // With a base timestamp of -1, the delta to the largest timestamp would overflow.
         let begun = || (BatchBuilder::new(timestamp_ms.max(0)), Vec::new());
         let (batch, lines) = self.open.entry(partition).or_insert_with(begun);
         batch.push(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &record.headers);
         lines.push(line);
         self.open_bytes += bytes;
-        // The broker judges a large record. It goes alone, so that no later one is stored if it is refused.
+        // The broker decides whether a large record is acceptable. Send it alone, so that no later record is stored if
+        // it is rejected.
         if bytes > self.batch_bytes_max { self.dispatch().await } else { Ok(()) }
     }
 
@@ -253,7 +256,7 @@ impl TopicProducer {
         Ok(())
     }
 
-    /// Waits for the round that is on its way.
+    /// Waits for the round that is in flight.
     async fn settle(&mut self) -> Result<(), ProduceFailure> {
         if let Some(in_flight) = self.in_flight.take() {
             let stopped = |error| ProducerRound { failed: Some((0, format!("{error}"))), ..ProducerRound::default() };
@@ -272,7 +275,7 @@ impl TopicProducer {
 }
 
 impl ProduceFailure {
-    /// Names the line and the cause, and says what is stored. `stored` is [`TopicProducer::stored`].
+    /// The error message, with the line, the cause and what was stored. `stored` is [`TopicProducer::stored`].
     pub fn sentence(&self, stored: u64) -> String {
         let were = |count: u64| format!("{} {}", counted(count, "record"), if count == 1 { "was" } else { "were" });
         let before = were(stored.saturating_sub(self.stored_later));
@@ -292,7 +295,8 @@ impl ProduceFailure {
 }
 
 impl ProducerRound {
-    /// Sends the batches. One whose records are refused is halved, until it is stored or the record at fault is known.
+    /// Sends the batches. A batch whose records are rejected is split in half repeatedly, until it is stored or the
+    /// offending record is found.
     async fn run(
         mut self,
         client: KafkaClient,
@@ -354,7 +358,7 @@ impl LinesBatch {
         LinesBatch { bytes: batch.build(), lines }
     }
 
-    /// A batch that the codec cannot take stays as it is.
+    /// Compresses the batch. If the codec fails, the batch stays unchanged.
     fn compress(&mut self, codec: Codec) {
         if codec != Codec::None
             && let Ok(compressed) = rebuild(&self.bytes, codec, None)
@@ -363,7 +367,7 @@ impl LinesBatch {
         }
     }
 
-    /// Of a batch with two records or more.
+    /// Splits a batch of at least two records in half.
     fn halves(&self) -> Result<[LinesBatch; 2], BatchError> {
         let header = BatchHeader::parse(&self.bytes)?;
         let codec = header.codec()?;
@@ -382,7 +386,8 @@ impl LinesBatch {
     }
 }
 
-/// A topic with its partitions. Asking creates it, if the broker allows that; `None` if it does not exist after that.
+/// Fetches a topic's metadata, which auto-creates the topic if the broker allows that. `None` if it still does not
+/// exist.
 pub async fn created_topic(client: &KafkaClient, topic: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
     let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
     let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);
@@ -403,7 +408,8 @@ pub async fn created_topic(client: &KafkaClient, topic: &str) -> Result<Option<M
     found.await
 }
 
-/// `max.message.bytes`, if the client may see it. It is not asked for otherwise, because the broker logs a denial.
+/// The topic's `max.message.bytes`, if the client may describe it. Otherwise it is not requested, because the broker
+/// would log the denial.
 async fn batch_limit(client: &KafkaClient, topic: &str, found: &MetadataResponseTopic) -> Option<usize> {
     if found.topic_authorized_operations & (1 << Operation::DescribeConfigs as i32) == 0 {
         return None;
@@ -419,7 +425,7 @@ fn leaders_of(topic: &MetadataResponseTopic) -> Vec<bool> {
     partitions.into_iter().map(|(_, has_leader)| has_leader).collect()
 }
 
-/// No less than the record takes in a batch.
+/// An upper bound on the record's size in a batch.
 fn encoded_bytes_max(record: &OutgoingRecord) -> usize {
     let of = |field: &Option<Bytes>| 5 + field.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|header| 5 + header.key.len() + of(&header.value));

@@ -1,7 +1,7 @@
-//! Stores the lines of an input. A thread reads ahead, so batches are as large as the input is fast, and what has come
-//! is sent whenever the input pauses.
+//! Produces the lines of an input. A thread reads ahead, so faster input gives larger batches, and pending records are
+//! sent whenever the input pauses.
 //!
-//! Invariant: whatever ends the run, the lines before that point are sent, and the error says how many were stored.
+//! Invariant: however the run ends, the lines before that point are sent, and the error says how many were stored.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -16,11 +16,11 @@ use super::stop::StopRequest;
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 
-/// What is read ahead: so many pieces of at most so many bytes.
+/// The read-ahead limits: the number of chunks, and the maximum size of each.
 const PIECES_MAX: usize = 64;
 const PIECE_BYTES: usize = 64 << 10;
 
-/// What happens between a line and the producer.
+/// The steps that a line passes through before it reaches the producer.
 pub struct LineHandling {
     pub format: LineFormat,
     pub encoder: Option<RecordEncoder>,
@@ -39,7 +39,7 @@ pub async fn produce_lines(
     env.thread("input", move || read_ahead(input, &sender))
         .map_err(|error| format!("cannot read the input: {error}"))?;
     let pushed = push_lines(producer, handling, pieces, stop).await;
-    // A record that the broker refuses stands before a line that cannot be read.
+    // A record that the broker rejects comes earlier than a line that cannot be read, so its error takes precedence.
     producer.flush().await.and(pushed).map_err(|failure| failure.sentence(producer.stored()))
 }
 
@@ -94,12 +94,12 @@ async fn push_lines(
         if piece.is_empty() {
             return Ok(());
         }
-        // The round that is on its way needs this thread too.
+        // Yield, because the round in flight runs on this thread too.
         tokio::task::yield_now().await;
     }
 }
 
-/// The last piece is empty, or an error.
+/// Reads the input in chunks. The last one sent is empty, or an error.
 fn read_ahead(mut input: Box<dyn Read + Send>, pieces: &mpsc::Sender<io::Result<Vec<u8>>>) {
     let mut buffer = vec![0; PIECE_BYTES];
     loop {

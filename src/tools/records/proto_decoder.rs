@@ -1,6 +1,6 @@
-//! Protobuf without a schema ID, read as a message type that the user has chosen. Pure.
+//! Decodes Protobuf data without a schema ID as a message type that the user has chosen. Pure.
 //!
-//! Invariant: data that is evidently of another type is an error. Protobuf itself would show default values for it.
+//! Invariant: data that is clearly of another type is an error. Protobuf itself would show default values for it.
 
 use ottla_schemas::json::Json;
 use ottla_schemas::{
@@ -26,7 +26,7 @@ pub fn is_binary(data: &[u8]) -> bool {
 }
 
 impl BareProtoDecoder {
-    /// Without a `message`, it takes the first in the schema.
+    /// Creates a decoder for `message`, or by default for the first message type in the schema.
     pub fn new(schema: &ParsedSchema, message: Option<&str>) -> Result<BareProtoDecoder, SchemaError> {
         let types = schema.message_types();
         let (_, first) = types.first().ok_or_else(|| SchemaError("it defines no Protobuf message type".into()))?;
@@ -39,7 +39,7 @@ impl BareProtoDecoder {
         })
     }
 
-    /// From the text of a `.proto` file, and the files that it imports.
+    /// Creates a decoder from the text of a `.proto` file and the files that it imports.
     pub fn of_file(
         text: &str,
         imports: &[Referenced<'_>],

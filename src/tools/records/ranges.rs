@@ -1,4 +1,4 @@
-//! From what a person asks for to the offsets of each partition.
+//! Resolves the positions that a user requests to an offset range for each partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{ControlFlow, Range};
@@ -9,7 +9,7 @@ use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderChanges, TopicInterest, TopicReader, Visible};
 
-/// The times that stand for the ends of a log.
+/// The special ListOffsets timestamps for the start and the end of a log.
 const START: WallMillis = -2;
 const END: WallMillis = -1;
 
@@ -20,10 +20,10 @@ type RangeMarks = BTreeMap<PartitionName, Offset>;
 #[derive(Clone)]
 pub struct RangePlan {
     pub topics: TopicInterest,
-    /// Empty: all, and without `until` also those that are added later.
+    /// If empty, all partitions are read. Without `until`, that includes partitions that are added later.
     pub partitions: Vec<PartitionIndex>,
     pub from: RangeStart,
-    /// The first record that is not read, and the present end at the latest. `None`: the reader waits for new records.
+    /// The first record that is not read, capped at the current end. With `None`, the reader waits for new records.
     pub until: Option<LogPosition>,
     pub visible: Visible,
 }
@@ -31,9 +31,9 @@ pub struct RangePlan {
 /// Where the range of each partition begins.
 #[derive(Clone, Copy, Debug)]
 pub enum RangeStart {
-    /// An offset outside the log stands for its nearer end.
+    /// An offset outside the log is clamped to the nearer end.
     At(LogPosition),
-    /// So many records before the end of the range.
+    /// This many records before the end of the range.
     Last(u64),
 }
 
@@ -49,7 +49,7 @@ impl RangePlan {
         }
     }
 
-    /// Looks the offsets up. The error names a partition that does not exist.
+    /// Resolves the offsets and creates a reader. Fails with the name of a partition that does not exist.
     pub(super) async fn reader(&self, client: &KafkaClient) -> Result<TopicReader, String> {
         Ok(self.reader_of(client, &self.ranges(client).await?))
     }
@@ -62,7 +62,7 @@ impl RangePlan {
         TopicReader::new(client, self.visible, ranges.collect(), growth)
     }
 
-    /// The ranges of a plan with an end, from the start of each log at the earliest. None is empty.
+    /// The non-empty ranges of a plan that has an end, clamped to the start of each log.
     pub async fn stored_ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
         let mut ranges = self.ranges(client).await?;
         let floors = self.offsets_at(client, ranges.keys(), START).await?;
@@ -73,8 +73,8 @@ impl RangePlan {
         Ok(ranges)
     }
 
-    /// Moves the ends of `ranges` to the present, if the plan reads to the end, and returns what that adds. During a
-    /// long read, compaction can remove a key's record for the sake of one that lies beyond the old end.
+    /// If the plan reads to the end, extends `ranges` to the current end offsets, and returns the added ranges. During
+    /// a long read, compaction can remove a key's record in favour of one beyond the old end.
     pub(super) async fn extend(&self, client: &KafkaClient, ranges: &mut StoredRanges) -> Result<StoredRanges, String> {
         let mut added = StoredRanges::new();
         if self.until == Some(LogPosition::End) {
@@ -110,7 +110,7 @@ impl RangePlan {
 
     async fn ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
         let names = self.partition_names(client).await?;
-        // First, so that no range which was empty when the command began has a record.
+        // Fetch the ends first, so that a range that was empty when the command started stays empty.
         let ends = match (self.from, self.until) {
             (RangeStart::At(LogPosition::Start), None) => names.into_iter().map(|name| (name, Offset::MAX)).collect(),
             _ => self.offsets_at(client, names.iter(), END).await?,
@@ -140,7 +140,7 @@ impl RangePlan {
         Ok(names)
     }
 
-    /// The offset of a position in each partition, and its end at most.
+    /// The offset of a position in each partition, capped at the partition's end.
     async fn locate(
         &self,
         client: &KafkaClient,

@@ -1,4 +1,4 @@
-//! A record that is about to be stored, and one that is about to be shown. Pure.
+//! Record types for producing and for display. Pure.
 
 use bytes::Bytes;
 
@@ -11,9 +11,9 @@ use ottla_schemas::Framed;
 /// A record for a producer.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct OutgoingRecord {
-    /// `None`: the partition of its key, or any if it has no key.
+    /// With `None`, the partition is chosen by key, or arbitrarily if there is no key.
     pub partition: Option<PartitionIndex>,
-    /// `None`: the present time.
+    /// `None` means the current time.
     pub timestamp_ms: Option<WallMillis>,
     pub key: Option<Bytes>,
     /// `None` is a tombstone.
@@ -21,7 +21,7 @@ pub struct OutgoingRecord {
     pub headers: Vec<Header>,
 }
 
-/// A stored record with its place. It owns nothing.
+/// A borrowed view of a stored record, with its position.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct ShownRecord<'a> {
     pub topic: &'a str,

@@ -1,6 +1,6 @@
-//! What a field or an operand means, if it is a number or a time. Pure.
+//! Interprets a field or an operand as a number or a time. Pure.
 //!
-//! Invariants: no number passes through a float. A time without a zone is in UTC.
+//! Invariants: no number is converted to a float. A time without a zone is in UTC.
 
 use std::cmp::Ordering;
 
@@ -12,7 +12,7 @@ const TIME_BYTES_MAX: usize = 80;
 /// The calendar repeats after 400 years, which have 146,097 days.
 const MS_PER_2000_YEARS: i64 = 5 * 146_097 * 86_400_000;
 
-/// The meaning of a text.
+/// The typed value that a text represents.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum TypedValue {
     Number(ExactNumber),
@@ -74,8 +74,8 @@ impl ExactNumber {
         if self.sign < 0 && other.sign < 0 { other.cmp(self) } else { self.cmp(other) }
     }
 
-    /// The nanoseconds of a Unix time in seconds, milliseconds, microseconds or nanoseconds. From 1973 to 2286, the
-    /// number of digits shows the unit. Any other number, except 0, is not taken for a time.
+    /// Converts a Unix time in seconds, milliseconds, microseconds or nanoseconds to nanoseconds. From 1973 to 2286,
+    /// the number of digits identifies the unit. Any other number, except 0, is not treated as a time.
     pub fn unix_nanos(&self) -> Option<i128> {
         let digit_count = match (self.sign, self.exponent) {
             (0, _) => 0,
@@ -93,7 +93,8 @@ pub(super) fn starts_with_year(text: &str) -> bool {
     text.as_bytes().get(..5).is_some_and(|front| front[..4].iter().all(u8::is_ascii_digit) && front[4] == b'-')
 }
 
-/// Reads `2026-02-05 19:14:00.250 +01:00` with a blank or a T. Everything after the month is optional.
+/// Parses `2026-02-05 19:14:00.250 +01:00`, with a space or a T before the time. Everything after the month is
+/// optional.
 pub(super) fn time_nanos(text: &str) -> Option<i128> {
     if text.len() > TIME_BYTES_MAX || !starts_with_year(text) {
         return None;

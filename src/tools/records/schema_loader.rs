@@ -1,4 +1,4 @@
-//! The schemas of records, loaded from any Confluent-compatible registry together with all that they refer to.
+//! Loads record schemas, with all their references, from any Confluent-compatible registry.
 //!
 //! Parsing and serializing need a stack of [`ottla_schemas::STACK_BYTES`]; deserializing does not.
 
@@ -15,16 +15,16 @@ use ottla_schemas::{
     WorkBudget,
 };
 
-/// Most schemas that one refers to, directly or not.
+/// The maximum number of schemas that one schema may reference, directly or indirectly.
 const REFERENCED_MAX: usize = 1000;
-/// Enough for the largest record that a broker accepts by default many times over.
+/// A work budget that is many times what is needed for the largest record that a broker accepts by default.
 pub(super) const STEPS_MAX: u64 = 10 * WorkBudget::STEPS_DEFAULT;
 
-/// A registry, or the reason why none is known. That reason is an error only when a schema is needed.
+/// A registry, or the reason why none is available. That reason becomes an error only when a schema is needed.
 #[derive(Clone)]
 pub struct SchemaLoader(pub Result<Arc<RemoteRegistry>, String>);
 
-/// A schema that is ready for records.
+/// A schema that is ready to encode and decode records.
 pub struct LoadedSchema {
     pub id: SchemaRef,
     pub schema_type: SchemaType,
@@ -95,7 +95,7 @@ impl SchemaLoader {
         self.load(id_in(&found)?, &found).await.map(Some)
     }
 
-    /// Every version of a topic's key subject, also those that were deleted. Old records may have any of them.
+    /// Every version of a topic's key subject, including deleted ones. Old records may use any of them.
     pub async fn of_keys(&self, topic: &str) -> Result<Vec<Arc<LoadedSchema>>, SchemaLoadFailure> {
         let subject = KeyOrValue::Key.subject(topic);
         let versions = match self.registry()?.versions(&subject, true).await {
@@ -203,8 +203,8 @@ impl LoadedSchema {
         self.messages.iter().skip(1).filter(|(_, indexes)| fits(indexes)).map(|(name, _)| &**name).collect()
     }
 
-    /// The bytes that this schema gives the first of `values` that fits: with the schema ID, and as the bare payload
-    /// that goes with an ID in a header. Returns `None` if none fits, and fails if they fit several message types.
+    /// Serializes the first of `values` that fits this schema, both with the schema ID and as the bare payload that is
+    /// used with an ID in a header. Returns `None` if none fits, and fails if they fit several message types.
     pub(super) fn key_forms(&self, values: &[Json]) -> Result<Option<[Vec<u8>; 2]>, String> {
         let first = [(String::new(), Vec::new())];
         let messages = if self.messages.is_empty() { &first[..] } else { &self.messages };
@@ -223,7 +223,7 @@ impl LoadedSchema {
         }
     }
 
-    /// True if `json` is all that an Avro payload holds. A reader ignores the bytes behind a value.
+    /// True if `json` accounts for the whole Avro payload. An Avro reader ignores trailing bytes after a value.
     pub(super) fn is_whole(&self, style: JsonStyle, framed: &Framed<'_>, json: &str) -> bool {
         let mut again = Vec::new();
         self.schema_type != SchemaType::Avro

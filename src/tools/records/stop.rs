@@ -1,8 +1,8 @@
-//! How a command tells an engine to end early.
+//! Lets a command stop a running producer or consumer early.
 
 use tokio::sync::watch;
 
-/// Once made, the request stays. Clones share it.
+/// A request to stop. It cannot be withdrawn once made, and clones share it.
 #[derive(Clone, Default)]
 pub struct StopRequest(watch::Sender<bool>);
 
@@ -11,7 +11,7 @@ impl StopRequest {
         self.0.send_replace(true);
     }
 
-    /// The output of `work`; `None` if the request is made first, or was made before.
+    /// Returns the output of `work`, or `None` if a stop is requested first or was already requested.
     pub async fn unless_made<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut made = self.0.subscribe();
         tokio::select! {

@@ -9,7 +9,7 @@ use super::TOPICS_MAX;
 use super::origin::NAME_BYTES_MAX;
 use ottla_client::{ClientError, ConfigResource, KafkaClient, is_retriable};
 
-/// Whether topics are encrypted; each is described once in a run.
+/// Caches whether topics are encrypted, so that each is described only once per run.
 #[derive(Default)]
 pub struct EncryptedTopics(BTreeMap<String, bool>);
 

@@ -1,6 +1,6 @@
-//! The records of a dead-letter topic, from the bytes that a fetch returns.
+//! Decodes the records of a dead-letter topic from fetched batches.
 //!
-//! Invariant: records of transactions that were aborted are left out, as for a consumer that reads what is committed.
+//! Invariant: records of aborted transactions are omitted, as for a read-committed consumer.
 
 use std::ops::{ControlFlow, Range};
 
@@ -14,10 +14,10 @@ use ottla_records::{BatchError, Header, Record, RecordChoice, visit_bounded};
 
 /// Records are decoded up to about this size at a time.
 const HELD_BYTES_MAX: usize = 16 << 20;
-/// Of one record. An empty header has two bytes in a batch, and takes 64 in memory.
+/// The maximum number of headers in one record. An empty header takes two bytes in a batch, but 64 in memory.
 const HEADERS_MAX: usize = 100_000;
 
-/// A record of a dead-letter topic, or the one that it stands for.
+/// A dead-letter record, or the original record that it refers to.
 #[derive(Clone, Debug)]
 pub struct Letter {
     pub offset: Offset,
@@ -30,14 +30,14 @@ pub struct Letter {
     pub is_transactional: bool,
 }
 
-/// The first letters between two offsets, and where the next read begins.
+/// Reads the first dead-letter records in an offset range, and returns them with the offset for the next read.
 pub async fn read_letters(
     client: &KafkaClient,
     (topic, partition): (&str, PartitionIndex),
     Range { start, end }: Range<Offset>,
 ) -> Result<(Vec<Letter>, Offset), ClientError> {
     let Some(fetched) = client.fetch(topic, partition, start, Visible::Committed).await? else {
-        // Retention was faster.
+        // Retention has already deleted this offset.
         return Ok((Vec::new(), client.ends(topic, partition).await?.0.max(start + 1).min(end)));
     };
     let unreadable =
@@ -48,8 +48,8 @@ pub async fn read_letters(
     Ok((letters, next.min(end)))
 }
 
-/// The records of a fetch from `from` on, and where the next fetch begins. They end before a record that is too large
-/// to be held, which is an error if it is the first.
+/// Decodes the fetched records starting at `from`, and returns them with the offset for the next fetch. Stops before a
+/// record that is too large to hold in memory, and fails if that is the first record.
 pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Offset), String> {
     let (batches, next) = fetched.data(from)?;
     let mut letters = Vec::new();

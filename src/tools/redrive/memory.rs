@@ -1,34 +1,36 @@
-//! Which dead letters of a partition were sent back: what the next run need not send again. Pure.
+//! Tracks which dead-letter records of a partition have been redriven, so that the next run does not send them again.
+//! Pure.
 //!
-//! It is kept as a commit of a consumer group: everything before the offset was sent, and the metadata names what was
-//! sent after it. Any Kafka broker can store that, and `kafka-consumer-groups` shows and resets it.
+//! Progress is stored as a consumer group's offset commit: everything before the offset was sent, and the metadata
+//! lists what was sent after it. Any Kafka broker can store that, and `kafka-consumer-groups` can show and reset it.
 //!
-//! Invariants: spans do not touch each other, and begin after `start`. The text has no more than [`TEXT_MAX`] bytes.
+//! Invariants: spans neither overlap nor touch, and begin after `start`. The metadata is at most [`TEXT_MAX`] bytes
+//! long.
 
 use std::collections::BTreeMap;
 
 use ottla_base::ids::Offset;
 
-/// What a broker takes as metadata of a commit, unless `offset.metadata.max.bytes` says otherwise.
+/// The maximum size of commit metadata that a broker accepts, unless `offset.metadata.max.bytes` is changed.
 pub const TEXT_MAX: usize = 4096;
 
-/// What the text begins with; another one is not ours.
+/// The prefix of the commit metadata. Metadata without it was not written by a redrive.
 const PREFIX: &str = "redrive:";
 
-/// Five bits of a number each; the second half says that more follow.
+/// Each digit encodes five bits of a number. A digit from the second half means that more digits follow.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// The offsets that are done with.
+/// The set of offsets that have been redriven.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct SentMemory {
-    /// Everything before it is.
+    /// All offsets below this have been redriven.
     start: Offset,
     /// First offset and end of each span after the start.
     spans: BTreeMap<Offset, Offset>,
 }
 
 impl SentMemory {
-    /// What a commit says. The error says what is wrong with its metadata.
+    /// Parses the progress from a committed offset and its metadata. An error says what is wrong with the metadata.
     pub fn read(start: Offset, text: &str) -> Result<SentMemory, String> {
         let mut memory = SentMemory { start: start.max(0), spans: BTreeMap::new() };
         if text.is_empty() {
@@ -51,7 +53,7 @@ impl SentMemory {
         self.start
     }
 
-    /// The text that says which spans there are; `None` if there are too many for a commit.
+    /// Encodes the spans as commit metadata; `None` if there are too many to fit.
     pub fn text(&self) -> Option<String> {
         let mut text = String::new();
         let mut at = self.start;
@@ -71,12 +73,12 @@ impl SentMemory {
         Some(if text.is_empty() { text } else { format!("{PREFIX}{text}") })
     }
 
-    /// True if the record was sent back.
+    /// True if the record at `offset` has been redriven.
     pub fn has(&self, offset: Offset) -> bool {
         offset < self.start || self.spans.range(..=offset).next_back().is_some_and(|(_, end)| offset < *end)
     }
 
-    /// Remembers the offsets from `first` to before `end`.
+    /// Adds the offsets from `first` up to, but not including, `end`.
     pub fn add(&mut self, first: Offset, end: Offset) {
         let mut first = first;
         let mut end = end;
@@ -99,7 +101,7 @@ impl SentMemory {
     }
 }
 
-/// The next number of a text.
+/// Decodes the next number from the commit metadata.
 fn length(digits: &mut impl Iterator<Item = u8>) -> Option<i64> {
     let mut length = 0i64;
     let mut shift = 0;

@@ -1,11 +1,12 @@
-//! `ottla redrive`: records of a dead-letter topic go back to the topics that they come from, in any Kafka cluster.
+//! `ottla redrive`: sends the records of a dead-letter topic back to their original topics, in any Kafka cluster.
 //!
 //! ```text
 //!  dead letter ─► picked? ─► with its own headers and a count ─► the original partition ─► remembered as sent
 //! ```
 //!
-//! Invariants: a record is remembered only once all replicas in sync have it. Records that one partition has for
-//! another keep their order. A run ends where the topic ended when it began: what fails again waits for the next run.
+//! Invariants: a record is marked as sent only once all in-sync replicas have it. Records that go from one partition to
+//! another keep their order. A run stops at the end offsets that the topic had when it started, so records that fail
+//! again wait for the next run.
 
 mod encryption;
 mod letters;
@@ -41,29 +42,30 @@ use ottla_client::{CommittedOffset, IdempotentProducer, KafkaClient, is_fault_of
 use ottla_records::BatchBuilder;
 use ottla_records::compression::Codec;
 
-/// Most records that are sent before they are remembered.
+/// The maximum number of records sent between two progress commits.
 const SLICE_MAX: usize = 500;
-/// Records are sent together up to about this size.
+/// The approximate maximum size of a produced batch.
 const BATCH_BYTES: usize = 512 << 10;
-/// Topics whose number of partitions is kept. Headers name them, so there may be any number.
+/// The maximum number of topics whose partition count is cached. Topic names come from headers, so their number is
+/// unbounded.
 const TOPICS_MAX: usize = 10_000;
 const NOTE_EVERY: Duration = Duration::from_secs(1);
-/// How long a commit is kept: a hundred years, where the broker's default is a week.
+/// The retention of progress commits: a hundred years, instead of the broker's default of a week.
 const RETENTION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// A record on its way back.
+/// A record that is ready to be redriven.
 struct Parcel {
-    /// Of the dead letter.
+    /// The offset of the dead-letter record.
     offset: Offset,
-    /// The topic that it comes from.
+    /// The record's original topic.
     from: String,
     record: Letter,
 }
 
-/// Where a record goes.
+/// The topic and partition that a record is sent to.
 type RedriveTarget = (String, PartitionIndex);
 
-/// A run, from its first to its last record.
+/// The state of one redrive run.
 struct RedriveRun<'a> {
     plan: &'a RedrivePlan,
     scope: &'a RedriveScope,
@@ -82,8 +84,8 @@ struct RedriveRun<'a> {
     trusted: TrustedOrigins,
 }
 
-/// Sends back what the plan picks. `note` is told every second how far it is. The error says why the run has ended
-/// early; what the report counts as sent is sent nevertheless.
+/// Redrives the records that the plan selects. `note` receives a progress message every second. An error says why the
+/// run ended early; the records that the report counts as sent were still sent.
 pub async fn run(
     client: &KafkaClient,
     plan: &RedrivePlan,
@@ -106,8 +108,8 @@ pub async fn run(
     run_as(client, plan, &RedriveScope::default(), &mut watch).await
 }
 
-/// As [`run`], within `scope`. `watch` is told how far the run is at
-/// its start and whenever all that was sent is remembered, and may end it there.
+/// Like [`run`], but limited to `scope`. `watch` receives the progress at the start, and whenever everything sent so
+/// far has been committed. It may stop the run at those points.
 pub async fn run_as(
     client: &KafkaClient,
     plan: &RedrivePlan,
@@ -148,7 +150,7 @@ impl RedriveRun<'_> {
             let memory = SentMemory::read(offset, &text).map_err(|why| format!("group {}: {why}", plan.memory))?;
             remembers |= offset >= 0;
             if offset >= 0 && !plan.is_dry_run {
-                // What another tool or an earlier version has committed would expire.
+                // Commit again, because an offset committed by another tool or an earlier version would expire.
                 self.commit(partition, offset, text).await?;
             }
             let from = if plan.again { first } else { first.max(memory.start()) };
@@ -216,7 +218,7 @@ impl RedriveRun<'_> {
         usize::try_from(left).unwrap_or(SLICE_MAX).min(rate).clamp(1, SLICE_MAX)
     }
 
-    /// Keeps to the rate, and says how far the run is.
+    /// Enforces the rate limit, and reports progress.
     async fn pace(&mut self) {
         if let Some(rate) = self.plan.rate.filter(|_| !self.plan.is_dry_run) {
             let due = time_at_rate(self.report.sent(), rate.max(1).into());
@@ -227,7 +229,7 @@ impl RedriveRun<'_> {
         self.env.make_way().await;
     }
 
-    /// Sends what is picked of some letters, which are all that there is between two offsets.
+    /// Redrives the selected records among `letters`, which must be all the records in the offset range.
     async fn slice(
         &mut self,
         partition: PartitionIndex,
@@ -289,13 +291,13 @@ impl RedriveRun<'_> {
         Ok(())
     }
 
-    /// Has the group remember what was sent of a partition.
+    /// Commits the progress of one partition to the consumer group.
     async fn commit(&mut self, partition: PartitionIndex, offset: Offset, metadata: String) -> Result<(), String> {
         let offsets = [CommittedOffset { partition, offset, metadata }];
         Ok(self.client.commit(&self.plan.memory, &self.plan.topic, &offsets, Some(RETENTION)).await?)
     }
 
-    /// The number of partitions of a topic, which is asked for once in a run; 0 if it does not exist.
+    /// The partition count of a topic, which is requested once per run; 0 if the topic does not exist.
     async fn partition_count(&mut self, topic: &str) -> Result<usize, String> {
         if let Some(count) = self.partition_counts.get(topic) {
             return Ok(*count);
@@ -303,7 +305,7 @@ impl RedriveRun<'_> {
             return Ok(0);
         }
         let count = match self.client.topic(topic).await {
-            // A header may name anything, and one such letter must not hold up the others.
+            // A header may contain an invalid topic name, and one such record must not block the others.
             Err(error) if error.code() == ErrorCode::InvalidTopicException => 0,
             found => found?.map_or(0, |topic| topic.partitions.len()),
         };
@@ -313,7 +315,8 @@ impl RedriveRun<'_> {
         Ok(count)
     }
 
-    /// Makes a record ready to go. `None`: it was sent back too often. The inner error says why it cannot go.
+    /// Prepares a record for sending. `None` if it has been redriven too often. The inner error says why it cannot be
+    /// sent.
     async fn pack(
         &mut self,
         (lies_in, letter): (PartitionIndex, &Letter),
@@ -374,8 +377,8 @@ impl RedriveRun<'_> {
         Ok(Some(Ok(((to.clone(), partition), parcel))))
     }
 
-    /// Sends records to one partition, in their order. A batch that is refused goes in halves, until the records at
-    /// fault are alone: these are returned.
+    /// Sends records to one partition, in order. A rejected batch is split in half repeatedly until the offending
+    /// records are isolated, and those are returned.
     async fn send(
         &mut self,
         target: &RedriveTarget,
@@ -407,7 +410,8 @@ impl RedriveRun<'_> {
         Ok(refused)
     }
 
-    /// A batch with the time of now, so that the topic does not drop it for its age, compressed as it was.
+    /// Builds a batch with the original compression and the current time, so that retention does not delete it because
+    /// of its age.
     async fn batch(&mut self, parcels: &[Parcel]) -> Result<bytes::Bytes, String> {
         let now_ms = self.env.wall_ms();
         let records = Vec::from_iter(parcels.iter().map(|one| one.record.clone()));
@@ -422,7 +426,7 @@ impl RedriveRun<'_> {
     }
 }
 
-/// What is remembered once everything between two offsets was sent, but for what is `left`.
+/// The progress after every offset in the range has been sent, except those in `left`.
 fn remembered(memory: &SentMemory, offsets: &std::ops::Range<Offset>, left: &BTreeSet<Offset>) -> SentMemory {
     let mut memory = memory.clone();
     let mut from = offsets.start;

@@ -1,4 +1,4 @@
-//! Where a dead letter comes from, as its headers say. Pure.
+//! Reads the origin of a dead-letter record from its headers. Pure.
 //!
 //! | Written by | Headers begin with |
 //! |---|---|
@@ -8,24 +8,24 @@
 //! | Spring for Apache Kafka | `kafka_dlt-` |
 //! | its retry topics (`@RetryableTopic`) | `kafka_original-`, `kafka_exception-`, `retry_topic-` |
 //!
-//! Invariant: what is sent back has the headers that the record had before it failed, and [`ATTEMPTS`].
+//! Invariant: a redriven record has the headers that it had before it failed, plus [`ATTEMPTS`].
 
 use bytes::Bytes;
 
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_records::record::Header;
 
-/// The header that counts how often a record was sent back, as decimal text.
+/// The header that counts how often a record has been redriven, as decimal text.
 pub const ATTEMPTS: &str = "ottla.redrive.attempts";
 
-/// The longest name of a topic, and the most that is kept of the name of a group or of an error.
+/// The maximum length of a topic name, and the length to which group names and errors are truncated.
 pub const NAME_BYTES_MAX: usize = 249;
 
-/// The names that one kind of writer gives its headers.
+/// The header names that one kind of dead-letter writer uses.
 struct Writer {
-    /// What stands before `topic`, `partition` and `offset`.
+    /// The prefix of the `topic`, `partition` and `offset` headers.
     place: &'static str,
-    /// None if it does not say who gave up.
+    /// The header that names the consumer that gave up on the record; None if the writer has no such header.
     reader: Option<&'static str>,
     error: &'static str,
 }
@@ -46,8 +46,8 @@ const WRITERS: [Writer; 5] = [
     Writer { place: RETRY_TOPICS, reader: SPRING_GROUP, error: "kafka_exception-message" },
 ];
 
-/// What the headers begin with that these writers add. Those of retry topics count attempts: a record that kept them
-/// would get no further one.
+/// The prefixes of the headers that these writers add. Retry topic headers count attempts, so a record that kept them
+/// would not be retried again.
 const ADDED: [&str; 8] = [
     SHARE_GROUPS,
     "__connect.errors.",
@@ -59,32 +59,32 @@ const ADDED: [&str; 8] = [
     "retry_topic-",
 ];
 
-/// Where a dead letter comes from, and why it is one.
+/// Where a dead-letter record comes from, and why it failed.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct LetterOrigin {
     pub topic: String,
     pub partition: Option<PartitionIndex>,
     pub offset: Option<Offset>,
-    /// The group, or the connector, that gave the record up; empty if no header says.
+    /// The group or connector that gave up on the record; empty if no header names it.
     pub reader: String,
     pub error: String,
-    /// How often the record was sent back before.
+    /// How often the record has been redriven before.
     pub attempts: u32,
-    /// The letter has no header of the record itself: share groups copy none.
+    /// True if the dead-letter record lacks the original record's headers, which share groups do not copy.
     pub lacks_headers: bool,
 }
 
-/// What letters that failed for one reason have in common.
+/// What dead-letter records that failed for the same reason have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct LetterCause {
     pub topic: String,
     pub reader: String,
-    /// The first line of the error, with `…` for each word that has a digit, such as an id.
+    /// The first line of the error, with `…` replacing each word that contains a digit, such as an ID.
     pub error: String,
 }
 
 impl LetterCause {
-    /// A short name for links, the same on every node: FNV-1a of the three texts.
+    /// A short identifier for use in links, the same on every node: the FNV-1a hash of the three fields.
     pub fn id(&self) -> u64 {
         let bytes = [&self.topic, &self.reader, &self.error].into_iter().flat_map(|text| text.bytes().chain([0xff]));
         bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
@@ -92,11 +92,12 @@ impl LetterCause {
 }
 
 impl LetterOrigin {
-    /// What the headers of a dead letter say; without a topic, if they say nothing.
+    /// Reads the origin from a dead-letter record's headers. The topic is empty if they do not give one.
     pub fn read(headers: &[Header]) -> LetterOrigin {
         let value = |name: &str| {
             let mut named = headers.iter().filter(|header| header.key == name.as_bytes());
-            // Each retry topic on the way may add its own name; the first is the topic of the application.
+            // Each retry topic that the record passes through may add its own name; the first is the application's
+            // topic.
             let found = if name.starts_with(RETRY_TOPICS) { named.next() } else { named.next_back() };
             found.and_then(|header| header.value.clone())
         };
@@ -118,12 +119,12 @@ impl LetterOrigin {
         LetterOrigin { attempts, ..LetterOrigin::default() }
     }
 
-    /// The beginning of the error.
+    /// The first line of the error, truncated if it is long.
     pub fn error_line(&self) -> &str {
         cut(self.error.trim_start(), NAME_BYTES_MAX).lines().next().unwrap_or_default()
     }
 
-    /// What the letter is grouped by.
+    /// The cause that the dead-letter record is grouped by.
     pub fn cause(&self) -> LetterCause {
         let is_border = |c: char| !c.is_alphanumeric() && c != '-';
         let mut error = String::new();
@@ -135,7 +136,7 @@ impl LetterOrigin {
         LetterCause { topic, reader, error }
     }
 
-    /// The headers with which the record is sent back.
+    /// The headers for the redriven record.
     pub fn headers(&self, headers: &[Header]) -> Vec<Header> {
         let own = |header: &&Header| {
             header.key != ATTEMPTS && !ADDED.iter().any(|prefix| header.key.starts_with(prefix.as_bytes()))
@@ -146,7 +147,7 @@ impl LetterOrigin {
     }
 }
 
-/// The front of a text.
+/// Truncates text to at most `bytes_max` bytes.
 pub fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }

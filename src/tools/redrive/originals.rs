@@ -1,9 +1,11 @@
-//! The records that the dead letters of share groups stand for, read from the topics in which they failed.
+//! Reads the original records that a share group's dead-letter records refer to, from the topics in which they failed.
 //!
-//! A letter names topic, partition and offset, but no topic id. If the topic was made anew, another record lies there.
+//! A dead-letter record gives the topic, partition and offset, but no topic ID. If the topic was recreated, a different
+//! record is at that position.
 //!
-//! Invariant: a letter with a copy is sent with the key and value of that copy, whatever the topic has. Without a copy
-//! only time tells: a record that is younger than its letter is not the one that failed.
+//! Invariant: a dead-letter record that contains a copy is sent with that copy's key and value, whatever the topic
+//! holds. Without a copy, only timestamps can help: a record that is newer than its dead-letter record is not the one
+//! that failed.
 
 use std::collections::BTreeSet;
 
@@ -12,27 +14,28 @@ use super::origin::LetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{ClientError, KafkaClient, Visible};
 
-/// How far the clock of a producer may be ahead of that of the broker which wrote a letter.
+/// How far a producer's clock may be ahead of the clock of the broker that wrote a dead-letter record.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
-/// Partitions that are remembered not to exist.
+/// The maximum number of nonexistent partitions that are cached.
 const MISSING_PARTITIONS_MAX: usize = 10_000;
 
-/// Records of the last partition that was looked at.
+/// A cache of original records from the most recently read partition.
 #[derive(Default)]
 pub struct OriginalRecords {
     place: (String, PartitionIndex),
-    /// All from this offset to the last of `records` are known.
+    /// All records from this offset to the last of `records` are cached.
     from: Offset,
     records: Vec<Letter>,
-    /// They lie behind an open transaction, so the fate of those that belong to any transaction is not known.
+    /// True if the records come after an open transaction, so the outcome of any transactional ones is unknown.
     are_unstable: bool,
-    /// Each letter of these would cost a Metadata request.
+    /// Partitions known not to exist. Without this cache, each dead-letter record for them would cost a Metadata
+    /// request.
     missing: BTreeSet<(String, PartitionIndex)>,
 }
 
 impl OriginalRecords {
-    /// The record that goes back for a letter. The inner error says why none can.
+    /// The record to redrive for a dead-letter record. The inner error says why there is none.
     pub async fn record_of(
         &mut self,
         client: &KafkaClient,
@@ -70,13 +73,14 @@ impl OriginalRecords {
         })
     }
 
-    /// The record that the headers of a dead letter name, if it can be read and has the same key and value.
+    /// The record that a dead-letter record's headers refer to, if it can be read and has the same key and value.
     pub async fn copied_by(&mut self, client: &KafkaClient, letter: &Letter, origin: &LetterOrigin) -> Option<Letter> {
         let found = self.find(client, (origin.topic.clone(), origin.partition?), origin.offset?).await.ok()?;
         found.filter(|found| (&found.key, &found.value) == (&letter.key, &letter.value))
     }
 
-    /// True if `record` was written after `letter`. A little is put down to clocks, if the partition was there before.
+    /// True if `record` was written after `letter`. A small difference is attributed to clock skew, if the partition
+    /// existed earlier.
     async fn is_younger(&self, client: &KafkaClient, record: &Letter, letter: &Letter) -> Result<bool, String> {
         match record.timestamp_ms.saturating_sub(letter.timestamp_ms) {
             ..=0 => Ok(false),

@@ -1,4 +1,4 @@
-//! What a run is to send back, and what it tells while it runs. Pure.
+//! What a redrive run should send, and the progress that it reports. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -6,19 +6,19 @@ use std::ops::Range;
 use super::origin::LetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
 
-/// What is to be sent back.
+/// The options of a redrive run.
 #[derive(Clone, Default, Debug)]
 pub struct RedrivePlan {
-    /// The topic with the dead letters.
+    /// The dead-letter topic.
     pub topic: String,
-    /// Where everything goes, instead of the original topics.
+    /// A destination for all records, instead of their original topics.
     pub to: Option<String>,
-    /// The consumer group that remembers what was sent.
+    /// The consumer group that stores which records have been sent.
     pub memory: String,
     /// Also send what an earlier run has sent.
     pub again: bool,
     pub is_dry_run: bool,
-    /// Records each second.
+    /// The rate limit in records per second.
     pub rate: Option<u32>,
     pub records_max: Option<u64>,
     pub filter: Filter,
@@ -26,13 +26,13 @@ pub struct RedrivePlan {
     pub is_from_console: bool,
 }
 
-/// Which dead letters are picked; what is empty asks for nothing.
+/// Selects dead-letter records. An empty field matches every record.
 #[derive(Clone, Default, Debug)]
 pub struct Filter {
     pub origins: Vec<String>,
     pub readers: Vec<String>,
     pub error: String,
-    /// Leave records that were sent back this often.
+    /// Skip records that have already been redriven this many times.
     pub attempts_max: Option<u32>,
 }
 
@@ -41,23 +41,23 @@ pub struct Filter {
 pub struct RedriveScope {
     /// Only these offsets, and no other partition.
     pub offsets: Option<BTreeMap<PartitionIndex, Range<Offset>>>,
-    /// Only letters whose cause has one of these ids; all if there is none.
+    /// Only records whose cause has one of these IDs; all records if it is empty.
     pub causes: BTreeSet<u64>,
 }
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct RedriveProgress {
-    /// Offsets: those that were looked at, and all of the run.
+    /// The number of offsets scanned so far, out of the total for the run.
     pub looked_at: i64,
     pub total: i64,
     pub sent: u64,
-    /// The group remembers no earlier run.
+    /// True if the group has no progress from an earlier run.
     pub is_first_run: bool,
 }
 
 impl RedrivePlan {
-    /// Sends all letters of a topic that the group `redrive-TOPIC` does not remember.
+    /// A plan that sends all records of a topic that the group `redrive-TOPIC` has not recorded as sent.
     pub fn of(topic: &str) -> RedrivePlan {
         RedrivePlan { topic: topic.to_owned(), memory: format!("redrive-{topic}"), ..RedrivePlan::default() }
     }
@@ -76,7 +76,7 @@ impl RedriveScope {
 }
 
 impl Filter {
-    /// The error says why that cannot be known.
+    /// Whether the filter selects a record. An error says why that cannot be determined.
     pub(super) fn picks(&self, origin: &LetterOrigin) -> Result<bool, String> {
         let names = |wanted: &[String], name: &str| wanted.is_empty() || wanted.iter().any(|one| one == name);
         let may_pick = names(&self.origins, &origin.topic) && origin.error.contains(&self.error);

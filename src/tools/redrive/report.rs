@@ -1,4 +1,4 @@
-//! What became of dead letters, by the topics that they come from.
+//! The outcome of a redrive, counted by original topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,24 +8,25 @@ use super::origin::{NAME_BYTES_MAX, cut};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::printable;
 
-/// Stands for the topic of records that do not say where they come from.
+/// The placeholder topic for records whose headers give no origin.
 const UNKNOWN: &str = "(unknown)";
-/// Headers name the topics, so there may be any number. Those beyond this many are counted as [`OTHERS`]; reasons too.
+/// Topic names come from headers, so their number is unbounded. Topics and reasons beyond this limit are counted as
+/// [`OTHERS`].
 const ROWS_MAX: usize = 10_000;
 const OTHERS: &str = "(others)";
 const REASON_BYTES_MAX: usize = 600;
 
-/// What became of the letters of a run.
+/// The outcome of a redrive run.
 #[derive(Default, Debug)]
 pub struct RedriveReport {
     is_dry_run: bool,
     topics: BTreeMap<String, LetterCounts>,
-    /// Why records were refused, with their number.
+    /// The number of rejected records for each reason.
     reasons: BTreeMap<String, u64>,
     reached: BTreeMap<PartitionIndex, Range<Offset>>,
 }
 
-/// What became of the letters that come from one topic.
+/// The outcome for the dead-letter records from one original topic.
 #[derive(Default, Debug)]
 pub struct LetterCounts {
     pub sent: u64,
@@ -38,27 +39,27 @@ impl RedriveReport {
         RedriveReport { is_dry_run, ..RedriveReport::default() }
     }
 
-    /// Records that were sent, or would be.
+    /// The number of records that were sent, or would be sent in a dry run.
     pub fn sent(&self) -> u64 {
         self.topics.values().map(|counts| counts.sent).sum()
     }
 
-    /// Records that were picked and could not be sent.
+    /// The number of records that were selected but could not be sent.
     pub fn refused(&self) -> u64 {
         self.topics.values().map(|counts| counts.refused).sum()
     }
 
-    /// The counts, by the topic that the letters come from.
+    /// The counts by original topic.
     pub fn topics(&self) -> &BTreeMap<String, LetterCounts> {
         &self.topics
     }
 
-    /// Why records were refused, with their number.
+    /// The number of rejected records for each reason.
     pub fn reasons(&self) -> &BTreeMap<String, u64> {
         &self.reasons
     }
 
-    /// The offsets that were looked at: the scope of a run that does what this dry run has shown.
+    /// The offsets that were scanned. A run with this scope does what this dry run has shown.
     pub fn reached(&self) -> &BTreeMap<PartitionIndex, Range<Offset>> {
         &self.reached
     }

@@ -1,6 +1,6 @@
-//! What lies in a dead-letter topic, counted by source and error.
+//! Counts the contents of a dead-letter topic by source and error.
 //!
-//! Invariant: at most [`CAUSES_MAX`] causes are kept, and each of their texts is cut.
+//! Invariant: at most [`CAUSES_MAX`] causes are kept, and their texts are truncated.
 
 use std::collections::BTreeMap;
 
@@ -16,30 +16,31 @@ use ottla_client::{ClientError, KafkaClient};
 
 const CAUSES_MAX: usize = 500;
 
-/// The letters that a run would look at.
+/// A summary of the dead-letter records that a run would scan.
 #[derive(Default, Debug)]
 pub struct LetterSurvey {
     pub causes: BTreeMap<LetterCause, CauseCount>,
-    /// Letters of causes for which there was no room.
+    /// The number of records whose causes exceeded the limit on distinct causes.
     pub others: u64,
-    /// Offsets that an earlier run has sent, and that were not looked at.
+    /// The number of offsets that were skipped because an earlier run sent them.
     pub sent_before: u64,
     /// Offsets that were not reached in time.
     pub unread: u64,
-    /// The client may not ask the group what was sent, so all letters are counted.
+    /// True if the client may not read the group's progress, so all records are counted.
     pub is_memory_hidden: bool,
 }
 
-/// The letters of one cause.
+/// The dead-letter records with one cause.
 #[derive(Debug)]
 pub struct CauseCount {
     pub letters: u64,
     pub last_ms: WallMillis,
-    /// Their error, if all have the same.
+    /// Their error message, if it is the same for all of them.
     pub error: Option<String>,
 }
 
-/// Counts the letters of the plan's topic, in the order of a run, until `deadline`. The plan's filter is not applied.
+/// Counts the records of the plan's dead-letter topic, in the same order as a run, until `deadline`. The plan's filter
+/// is not applied.
 pub async fn survey(
     client: &KafkaClient,
     plan: &RedrivePlan,
@@ -77,7 +78,7 @@ pub async fn survey(
 }
 
 impl LetterSurvey {
-    /// All letters that were counted.
+    /// The total number of dead-letter records counted.
     pub fn letters(&self) -> u64 {
         self.causes.values().map(|count| count.letters).sum::<u64>() + self.others
     }

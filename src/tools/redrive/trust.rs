@@ -1,7 +1,7 @@
-//! Whether the topic that a header names may be used with the operator's permissions.
+//! Decides whether the topic named in a dead-letter header may be accessed with the operator's permissions.
 //!
-//! Every writer of a dead-letter topic can set its headers, and so can the writers of a delay topic that delivers to
-//! it. So a topic that the operator has not named is used only if each of these writers has that access to it too.
+//! Any writer to a dead-letter topic can set its headers, and so can the writers to a delay topic that delivers to it.
+//! A topic that the operator has not named is therefore used only if each of these writers has the same access to it.
 //! Internal topics are never used.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +17,14 @@ use ottla_security::roles::{RoleMembership, is_collective, role_of};
 
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
 
-/// What a run does with the topic in a header.
+/// How a run uses the topic named in a header.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OriginUse {
-    /// It writes the key and the value of the dead letter there.
+    /// The run writes the dead-letter record's key and value to it.
     Destination,
-    /// It writes a record of that topic to it again.
+    /// The run writes one of the topic's own records to it again.
     Repetition,
-    /// It copies the original record from there to another topic.
+    /// The run copies the original record from it to another topic.
     Source,
 }
 
@@ -32,26 +32,27 @@ pub(super) enum OriginUse {
 #[derive(Clone)]
 pub(super) struct OriginObjection {
     pub why: String,
-    /// It does not hold for a dead letter that is a copy of the record which its headers name.
+    /// True if the objection does not apply to a dead-letter record that is a copy of the record that its headers refer
+    /// to.
     pub allows_copies: bool,
     pub is_of_a_writer: bool,
 }
 
-/// The verdicts of one run.
+/// The cached trust decisions of one run.
 #[derive(Default)]
 pub(super) struct TrustedOrigins {
     verdicts: BTreeMap<(String, OriginUse), Option<OriginObjection>>,
-    /// By partition, the letters before this offset were there when an earlier run, and when this one, found a writer
-    /// that it did not trust. That writer may have lost its ACL since.
+    /// For each partition, the offset below which records already existed when an untrusted writer was found: first by
+    /// an earlier run, then by this one. That writer may have lost its ACL since.
     pub suspect_before: BTreeMap<PartitionIndex, [Offset; 2]>,
-    /// Of one broker; empty if the operator may not see them.
+    /// The settings of one broker; empty if the operator may not describe them.
     settings: Option<BTreeMap<String, String>>,
-    /// What [`entrances`] has returned.
+    /// The cached result of [`entrances`].
     entrances: Option<Vec<(String, Vec<AclRule>)>>,
 }
 
 impl TrustedOrigins {
-    /// Why the letter at this place must not use `topic` so.
+    /// Why the dead-letter record at this position must not use `topic` in this way, if there is a reason.
     pub async fn objection(
         &mut self,
         client: &KafkaClient,
@@ -97,7 +98,8 @@ impl TrustedOrigins {
         let reason = match found {
             Ok(found) => Box::pin(untrusted(client, self.entrances.insert(found), (topic, usage), is_open)).await?,
             Err(error) if error.code() == ErrorCode::SecurityDisabled => None,
-            // Without Describe on the cluster the operator is no administrator, and writes only where permitted.
+            // Without Describe on the cluster, the operator is not an administrator, and can write only where
+            // permitted.
             Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
                 (usage == OriginUse::Source).then(|| format!("the ACLs of {topic} cannot be checked"))
             }
@@ -111,7 +113,7 @@ impl TrustedOrigins {
     }
 }
 
-/// The topics through which records get into the dead-letter topic, itself first, each with its ACLs.
+/// The dead-letter topic, followed by the topics through which records can reach it, each with its ACLs.
 async fn entrances(client: &KafkaClient, topic: &str) -> Result<Vec<(String, Vec<AclRule>)>, ClientError> {
     let mut entrances = vec![(topic.to_owned(), rules_of(client, topic).await?)];
     for source in delay_sources(client, topic).await? {
@@ -121,7 +123,8 @@ async fn entrances(client: &KafkaClient, topic: &str) -> Result<Vec<(String, Vec
     Ok(entrances)
 }
 
-/// Names a writer of one of the `entrances` that lacks this access to `topic`. `is_open`: no ACL means access for all.
+/// Finds a writer to one of the `entrances` that lacks this access to `topic`. With `is_open`, a resource without ACLs
+/// is open to everyone.
 async fn untrusted(
     client: &KafkaClient,
     entrances: &[(String, Vec<AclRule>)],
@@ -180,15 +183,15 @@ async fn rules_of(client: &KafkaClient, topic: &str) -> Result<Vec<AclRule>, Cli
 async fn memberships(client: &KafkaClient) -> Result<Vec<RoleMembership>, ClientError> {
     let filter = AclFilter { resource_type: Some(ResourceType::User), ..AclFilter::ALL };
     let acls = match client.describe_acls(&filter).await {
-        // Older Kafka has no such type of resource.
+        // Older Kafka versions do not have this resource type.
         Err(error) if [ErrorCode::UnsupportedVersion, ErrorCode::InvalidRequest].contains(&error.code()) => Vec::new(),
         acls => acls?,
     };
     Ok(acls.iter().filter_map(|acl| RoleMembership::of_acl(&acl.pattern, &acl.rule)).collect())
 }
 
-/// A principal that can write dead letters, and would gain access to their origin by that. A consumer of a topic can
-/// have any of its records delivered again, so Read is enough for a repetition.
+/// Finds a principal that can write dead-letter records, and could use that to gain access to their original topic. A
+/// consumer of a topic can have any of its records redelivered, so Read is enough for a repetition.
 fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership], usage: OriginUse) -> Option<String> {
     let permissions = |rules: &[AclRule], principal: &str, operation| {
         let has_role = |role: &str| roles.iter().any(|it| it.role == role && it.member == principal);
@@ -206,7 +209,7 @@ fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership
     let writers = Vec::from_iter(principals.iter().copied().filter(may_write));
     let is_allowed = |principal, operation| permissions(of_origin, principal, operation) == [Permission::Allow].into();
     let direct = writers.iter().find(|writer| !useful().any(|operation| is_allowed(writer, operation)));
-    // Only a token says who is in a group, so a group may stand for any user, and a user may be in any group.
+    // Group membership is known only from tokens, so a group may contain any user, and a user may be in any group.
     let is_denied = |principal: &&&str| {
         let may_overlap = writers.iter().any(|writer| is_collective(writer) || is_collective(principal));
         may_overlap
@@ -215,7 +218,7 @@ fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership
     direct.or_else(|| principals.iter().find(is_denied)).map(|principal| (*principal).to_owned())
 }
 
-/// The group whose offsets say up to where a dead-letter topic had a writer that was not trusted.
+/// The consumer group whose offsets record how far a dead-letter topic had an untrusted writer.
 pub(super) fn suspicion_group(topic: &str) -> String {
     format!("redrive-{topic}.suspect")
 }

@@ -18,7 +18,7 @@ use ottla_base::phrases::grouped;
 use ottla_client::{ConfigResource, ConfigSource, KafkaClient};
 use ottla_security::acl::{Acl, Operation, WILDCARD};
 
-/// A controller rejects a request with more than 10,000.
+/// A controller rejects a request with more than 10,000 ACLs.
 const ACLS_PER_REQUEST: usize = 2000;
 
 #[derive(Default)]
@@ -97,7 +97,7 @@ impl AclSteps {
     }
 }
 
-/// `allow read on topic orders`.
+/// Describes an ACL, such as `allow read on topic orders`.
 fn details(Acl { pattern, rule }: &Acl) -> Vec<String> {
     let permission = rule.permission.name().to_ascii_lowercase();
     let host = if rule.host == WILDCARD { String::new() } else { format!(" from {}", rule.host) };

@@ -22,7 +22,7 @@ use ottla_client::{
 /// A controller rejects a request that takes more than 10,000 metadata records: one for each topic, partition and
 /// setting. A smaller batch also delays other requests less.
 const RECORDS_PER_REQUEST: usize = 2000;
-/// What a topic without a partition count is assumed to have, so that a default of up to 250 partitions fits.
+/// The partition count assumed for a topic that specifies none, chosen so that a default of up to 250 partitions fits.
 const DEFAULT_PARTITIONS: usize = 50;
 /// Shorter than the client's request timeout, so that the broker's error arrives first.
 const TIMEOUT_MS: i32 = 25_000;
@@ -36,7 +36,7 @@ pub(super) struct BatchedRequests<'a> {
 
 /// A topic or a group, and the changes of its settings.
 pub(super) type PendingSettings = (ConfigResource, Vec<ConfigChange>);
-/// The limits to set, and to remove if they are `None`.
+/// The quota limits to set for one owner. `None` removes a limit.
 pub(super) type QuotaChanges = (QuotaOwner, Vec<(String, Option<f64>)>);
 
 impl BatchedRequests<'_> {
@@ -112,7 +112,7 @@ impl BatchedRequests<'_> {
         .await
     }
 
-    /// The subject of a rejection is the owner as it is displayed.
+    /// Changes quotas. The subject of a rejection is the owner's display name.
     pub(super) async fn alter_quotas(&self, owners: &[QuotaChanges]) -> Result<Vec<Refusal>, ClientError> {
         let entry = |(owner, changes): &QuotaChanges| {
             let entity = owner.0.iter().map(|(kind, name)| {
@@ -141,7 +141,8 @@ impl BatchedRequests<'_> {
         .await
     }
 
-    /// Records a rejection of a validation. A dry run may be a drift check by a user who can only read.
+    /// Records a validation failure. In a dry run, a denial is only a warning, because it may be a drift check by a
+    /// read-only user.
     pub(super) fn note(&self, code: ErrorCode, message: String, summary: &mut PlanSummary) {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         const UNVALIDATED: &str = "you are not authorized to make some of these changes, so they were not validated";
@@ -193,7 +194,7 @@ pub(super) fn fail_with(errors: impl IntoIterator<Item = String>) -> Result<(), 
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n").into()) }
 }
 
-/// A retriable error of one item repeats the whole request.
+/// Collects the rejected items. A retriable error for one item retries the whole request.
 fn rejected(results: impl Iterator<Item = (String, i16, Option<StrBytes>)>) -> Result<Vec<Refusal>, Refusal> {
     let failed = results.filter_map(|(name, code, message)| Refusal::check_with(code, name, message.as_ref()).err());
     failed.map(|refusal| if is_retriable(refusal.code) { Err(refusal) } else { Ok(refusal) }).collect()

@@ -1,4 +1,4 @@
-//! A plan as it is printed. Pure.
+//! The printable summary of a plan. Pure.
 
 use std::fmt;
 
@@ -48,7 +48,7 @@ impl PlanSummary {
         self.changes.push(Change::new(action, kind, name, details));
     }
 
-    /// Adds a resource that the files lack. Returns `prunes`: whether it is to be deleted.
+    /// Adds a resource that is not in the files. Returns `prunes`, that is, whether it will be deleted.
     pub(super) fn add_extra(&mut self, prunes: bool, kind: &'static str, name: &str, details: Vec<String>) -> bool {
         let list = if prunes { &mut self.changes } else { &mut self.unmanaged };
         list.push(Change::new(Action::Delete, kind, name, details));
@@ -62,7 +62,7 @@ impl Change {
     }
 }
 
-/// `update topic orders (partitions: 3 -> 6)`.
+/// Formats as `update topic orders (partitions: 3 -> 6)`.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = ["create", "update", "delete"][self.action as usize];

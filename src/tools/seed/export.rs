@@ -37,7 +37,7 @@ pub struct SeedExport {
 }
 
 impl SeedExport {
-    /// Fails unless `directory` is missing, or has only files that are no part of a seed, such as `.git`.
+    /// Fails unless `directory` is missing, or contains only files that are not part of a seed, such as `.git`.
     pub fn check_directory(directory: &Path) -> Result<(), ApplyError> {
         let entries = match fs::read_dir(directory) {
             Err(why) if why.kind() == ErrorKind::NotFound => return Ok(()),
@@ -218,7 +218,7 @@ impl SeedExport {
         if definitions.is_empty() { Ok(Some(0)) } else { self.add_array(POLICIES, &definitions).map(Some) }
     }
 
-    /// One entry on each line, for readable diffs. Returns their number.
+    /// Adds a JSON array file with one entry per line, for readable diffs. Returns the number of entries.
     fn add_array(&mut self, file: &str, entries: &[impl Serialize]) -> Result<usize, ApplyError> {
         let lines = entries.iter().map(|entry| serde_json::to_string(entry).map(|line| format!("\n  {line}")));
         let lines = lines.collect::<Result<Vec<_>, _>>().map_err(|why| why.to_string())?;

@@ -1,7 +1,7 @@
-//! Reads a seed directory. The name of a file says what it holds.
+//! Reads a seed directory. The name of a file determines what it holds.
 //!
-//! Invariant: a file is used, reported in a warning, or an error. Only hidden files, READMEs, Markdown files and the
-//! subdirectories that hold Protobuf imports are passed over.
+//! Invariant: every file is used, reported in a warning, or causes an error. Only hidden files, READMEs, Markdown files
+//! and the subdirectories that hold Protobuf imports are silently skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ const FILE_NAMES: &str = "TOPIC.properties, TOPIC.jsonl, TOPIC.txt, SUBJECT.avsc
 #[derive(Default)]
 pub struct Seed {
     pub(super) directory: PathBuf,
-    /// Each follows the schemas that it refers to.
+    /// Each schema comes after the schemas that it refers to.
     pub(super) schemas: Vec<SeedSchema>,
     pub(super) subjects: BTreeMap<String, SubjectEntry>,
     pub(super) topics: BTreeMap<String, SeedTopic>,
@@ -45,21 +45,21 @@ pub(super) struct SeedTopic {
     /// `None`: the cluster's default for a new topic, and any number for an existing one.
     pub partitions: Option<i32>,
     pub replicas: Option<i16>,
-    /// Without a properties file, it is empty and names the record file.
+    /// Without a properties file, this is empty and refers to the record file.
     pub settings: SettingsFile,
     pub records: Option<SeedRecords>,
-    /// It has a record file, which this run does not use.
+    /// True if the topic has a record file that this run does not use.
     pub skips_records: bool,
 }
 
 pub(super) struct SeedRecords {
     pub file: PathBuf,
-    /// Each line is a record as `ottla produce --json` reads it, and otherwise a value.
+    /// If true, each line is a record as `ottla produce --json` reads it. Otherwise each line is a value.
     pub is_json: bool,
 }
 
 impl Seed {
-    /// The error names the file.
+    /// Reads a seed directory. An error names the file.
     pub fn read(directory: &Path, read_text: ReadText) -> Result<Seed, String> {
         let mut files = list(directory)?;
         // The references in this file replace the search for imported files.
@@ -82,14 +82,14 @@ impl Seed {
         Ok(seed)
     }
 
-    /// Takes over a topic of the command line if the seed has files for it. Returns whether it has.
+    /// Takes over a topic given on the command line if the seed has files for it, and returns whether it does.
     pub fn adopt(&mut self, name: &str, partitions: Option<i32>) -> bool {
         let Some(topic) = self.topics.get_mut(name) else { return false };
         topic.partitions = partitions.or(topic.partitions);
         true
     }
 
-    /// Forgets the files of one kind.
+    /// Ignores the files of one kind.
     pub fn skip(&mut self, kind: ManagedKind) {
         match kind {
             ManagedKind::Topics => self.topics.clear(),
@@ -227,7 +227,7 @@ impl Seed {
         text: String,
     ) -> Result<(), String> {
         let text = text.replace("\r\n", "\n");
-        // The registry would take an empty schema for the latest version.
+        // The registry would interpret an empty schema as the latest version.
         if text.trim().is_empty() {
             return Err(format!("{} is empty", file.display()));
         }
@@ -255,7 +255,7 @@ impl Seed {
         entries.map(|it| DraftReference { name: it.name.clone(), subject: it.subject.clone(), version: None }).collect()
     }
 
-    /// Moves each schema behind those that it refers to.
+    /// Sorts the schemas so that each comes after those that it refers to.
     fn order_schemas(&mut self) -> Result<(), String> {
         let defined = BTreeSet::from_iter(self.schemas.iter().map(|schema| &schema.subject));
         for SubjectEntry { subject, references, line, .. } in self.subjects.values() {

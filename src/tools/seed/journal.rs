@@ -1,4 +1,5 @@
-//! The file in which `ottla dev` names the topic whose records it is loading. It lasts as long as the cluster's data.
+//! The file in which `ottla dev` notes the topic whose records it is loading. It persists as long as the cluster's
+//! data.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -20,7 +21,8 @@ impl ApplyJournal<'_> {
         File::create(self.0).and_then(write).map_err(|why| self.failure(&why))
     }
 
-    /// The removal is synced: an entry that came back after a power failure would delete later records.
+    /// Removes the journal and syncs its directory, because an entry that reappeared after a power failure would cause
+    /// later records to be deleted.
     pub(super) fn clear(&self) -> Result<(), String> {
         let sync = |()| self.0.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all());
         fs::remove_file(self.0).and_then(sync).map_err(|why| self.failure(&why))

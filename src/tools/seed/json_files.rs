@@ -24,7 +24,7 @@ const LEVELS: [&str; 7] =
 /// The limit and the line of each quota, by its owner and key.
 pub(super) type SeedQuotas = BTreeMap<(QuotaOwner, String), (f64, usize)>;
 
-/// What a schema file cannot say about its subject.
+/// The properties of a subject that its schema file cannot express.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SubjectEntry {

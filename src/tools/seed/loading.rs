@@ -20,13 +20,13 @@ use ottla_client::KafkaClient;
 pub struct SeedTarget<'a> {
     pub client: KafkaClient,
     pub registry: Arc<RemoteRegistry>,
-    /// Names the topic that is being loaded. It lasts as long as the cluster's data.
+    /// The file that names the topic being loaded. It persists as long as the cluster's data.
     pub journal: &'a Path,
     pub report: fn(&str),
     pub warn: fn(&str),
 }
 
-/// The error names the file. An empty seed only settles what an earlier load has left unfinished.
+/// Loads a seed. An error names the file. An empty seed only handles what an earlier load left unfinished.
 pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> {
     dev.settle_unfinished(seed).await?;
     let target = ApplyTarget {

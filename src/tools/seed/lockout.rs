@@ -1,13 +1,14 @@
-//! Whether a change of ACLs takes away the permission to change ACLs, which only a super user could restore. Pure.
+//! Checks whether an ACL change would revoke the permission to change ACLs, which only a super user could restore.
+//! Pure.
 //!
-//! Invariant: what is unknown counts as a risk.
+//! Invariant: anything unknown is treated as a risk.
 
 use std::collections::BTreeSet;
 
 use ottla_security::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType, WILDCARD};
 use ottla_security::roles::{RoleMembership, role_of};
 
-/// What a broker tells about its authorizer.
+/// What a broker reports about its authorizer.
 #[derive(Default)]
 pub(super) struct AuthorizerOutline {
     /// False if `allow.everyone.if.no.acl.found` is known to be false.

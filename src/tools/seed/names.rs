@@ -12,7 +12,7 @@ pub(super) const SUBJECTS: &str = "subjects.json";
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-/// True for a file that is no part of a seed.
+/// True for a file that is not part of a seed.
 pub(super) fn is_ignored(file_name: &str) -> bool {
     let (stem, extension) = file_name.rsplit_once('.').unwrap_or((file_name, ""));
     file_name.starts_with('.') || stem == "README" || extension.eq_ignore_ascii_case("md")

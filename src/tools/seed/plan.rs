@@ -1,7 +1,7 @@
-//! The changes that make a cluster match a seed: finding them, validating them, and making them in order.
+//! Finds, validates and applies, in order, the changes that make a cluster match a seed.
 //!
-//! Invariants: planning changes nothing. A plan with a conflict is not executed. ACLs change last, because they may
-//! take away what the other steps need.
+//! Invariants: planning changes nothing. A plan with a conflict is not executed. ACLs are changed last, because they
+//! may revoke permissions that the other steps need.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use ottla_client::RetryPolicy;
 const PROPAGATION: RetryPolicy =
     RetryPolicy { backoff_min: Duration::from_millis(5), timeout: Duration::from_secs(60), ..RetryPolicy::DEFAULT };
 
-/// What is to be done to one cluster.
+/// The changes to apply to one cluster.
 pub struct ApplyPlan<'a> {
     pub summary: PlanSummary,
     seed: &'a Seed,
@@ -37,7 +37,7 @@ pub struct ApplyPlan<'a> {
     acls: AclSteps,
 }
 
-/// The steps whose effect a broker shows a moment after the controller has responded.
+/// The steps whose effect becomes visible on a broker shortly after the controller has responded.
 struct MetadataSteps {
     policies: Option<PolicySteps>,
     topics: TopicSteps,
@@ -60,7 +60,8 @@ impl<'a> ApplyPlan<'a> {
         Ok(ApplyPlan { summary, seed, target, schemas, metadata, records, acls })
     }
 
-    /// Makes the changes, and returns once a broker shows them. After an error, some of them may have been made.
+    /// Applies the changes, and returns once they are visible on a broker. After an error, some of them may have been
+    /// applied.
     pub async fn execute(&self) -> Result<(), ApplyError> {
         let ApplyPlan { seed, target, metadata, .. } = self;
         fail_with(self.summary.conflicts.iter().cloned())?;

@@ -40,7 +40,8 @@ struct RecordFile<'a> {
 }
 
 impl RecordSteps {
-    /// May add a retention to the topics that `topics` creates. `unregistered` are the subjects that will change.
+    /// Plans which record files to load. May add a retention setting to the topics that `topics` creates.
+    /// `unregistered` are the subjects that will change.
     pub(super) async fn plan(
         seed: &Seed,
         topics: &mut TopicSteps,
@@ -246,7 +247,8 @@ impl RecordFile<'_> {
     }
 }
 
-/// A broker learns of a new or deleted topic a moment after the controller has responded.
+/// Waits until the metadata shows a topic as present or absent. A broker learns of a new or deleted topic shortly after
+/// the controller has responded.
 pub(super) async fn until_listed(client: &KafkaClient, topic: &str, is_listed: bool) -> Result<(), String> {
     let waiting = async {
         while client.topic(topic).await?.is_some() != is_listed {
@@ -258,7 +260,7 @@ pub(super) async fn until_listed(client: &KafkaClient, topic: &str, is_listed: b
     client.env().timeout(METADATA_TIMEOUT, waiting).await.unwrap_or_else(late)
 }
 
-/// Sorted by topic.
+/// The record files of a seed, sorted by topic.
 fn files(seed: &Seed) -> impl Iterator<Item = RecordFile<'_>> {
     seed.topics.iter().filter_map(|(name, topic)| Some(RecordFile { name, topic, records: topic.records.as_ref()? }))
 }

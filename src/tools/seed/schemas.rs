@@ -18,7 +18,7 @@ use ottla_schemas::{ComparisonPolicy, ParsedSchema, Referenced, SchemaType, Stri
 #[derive(Default)]
 pub(super) struct SchemaSteps {
     set_level: BTreeSet<String>,
-    /// Their earlier versions are deleted first.
+    /// The subjects whose earlier versions are deleted first.
     replace: BTreeSet<String>,
     pub register: BTreeSet<String>,
 }
@@ -29,7 +29,7 @@ enum SchemaStatus {
     Older,
     NewSubject,
     NewVersion,
-    /// With the registry's reasons.
+    /// Incompatible with an earlier version, for the reasons that the registry gives.
     Incompatible(String),
 }
 
@@ -172,7 +172,7 @@ impl SchemaSteps {
 
 /// Parses a schema together with the schema files that it refers to.
 pub(super) fn parse(seed: &Seed, schema: &SeedSchema, strictness: Strictness) -> Result<ParsedSchema, String> {
-    // A schema follows those that it refers to, so one pass backwards finds them all.
+    // Each schema comes after those that it refers to, so one backward pass finds them all.
     let mut references = BTreeSet::from_iter(schema.draft.references.iter().map(|it| (&it.subject, &it.name)));
     let mut referenced: Vec<Referenced<'_>> = Vec::new();
     for SeedSchema { subject, draft, .. } in seed.schemas.iter().rev() {

@@ -21,16 +21,16 @@ pub(super) const MESSAGE_BYTES_MAX: &str = "max.message.bytes";
 /// A properties file.
 pub(super) struct SettingsFile {
     pub file: PathBuf,
-    /// Without units.
+    /// The values, with units converted to plain numbers.
     pub values: BTreeMap<String, String>,
     pub lines: BTreeMap<String, usize>,
 }
 
-/// What it takes to give a resource the settings of its file.
+/// The changes needed to make a resource's settings match its file.
 #[derive(Default)]
 pub(super) struct SettingsDiff {
     pub changes: Vec<ConfigChange>,
-    /// One for each value that is set.
+    /// One description for each value that is set.
     pub details: Vec<String>,
     /// The resource's own settings that the file lacks, as `key=value`. They are among the changes if they are pruned.
     pub extra: Vec<String>,
@@ -60,7 +60,8 @@ impl SettingsFile {
         format!("{}: {line}{message}", self.file.display())
     }
 
-    /// The error for a request that the cluster rejected. Only its message tells which setting is the cause.
+    /// The error for a request that the cluster rejected. Only the broker's message identifies which setting is the
+    /// cause.
     pub(super) fn rejection(&self, operation: &str, refusal: &Refusal) -> String {
         let named = self.lines.keys().filter(|key| refusal.message.contains(*key)).max_by_key(|key| key.len());
         let key = match refusal.code {
@@ -71,7 +72,8 @@ impl SettingsFile {
         self.blame(key, &format!("cannot {operation} {refusal}"))
     }
 
-    /// `is_kept` selects settings that are not extra although the file lacks them.
+    /// Compares the file with the live settings. `is_kept` selects settings that are not treated as extra even though
+    /// the file lacks them.
     pub(super) fn diff(
         &self,
         of: &ConfigResource,
@@ -132,7 +134,7 @@ pub(super) fn assignment(key: &str, value: &str) -> String {
     format!("{key}={}", if looks_secret(key) { "(hidden)" } else { value })
 }
 
-/// Equal for values that mean the same, such as `TRUE` and `true`, or `0.50` and `0.5`.
+/// Normalizes a value, so that equivalent values such as `TRUE` and `true`, or `0.50` and `0.5`, compare equal.
 fn canonical(key: &str, value: &str) -> String {
     let printed = topic_row(key).or_else(|| group_row(key)).map_or_else(|| value.to_owned(), |row| row.printed(value));
     if key != CLEANUP_POLICY {
@@ -143,7 +145,7 @@ fn canonical(key: &str, value: &str) -> String {
     policies.join(",")
 }
 
-/// The cluster cannot say whether a setting of a new topic is sensitive.
+/// Guesses from its key whether a setting is sensitive, because the cluster cannot report that for a new topic.
 fn looks_secret(key: &str) -> bool {
     ["password", "secret", "jaas"].iter().any(|word| key.contains(word))
 }

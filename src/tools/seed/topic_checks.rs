@@ -1,4 +1,4 @@
-//! Validates the changes to topics before the first change is made, against the state after the last one.
+//! Validates topic changes before any is applied, against the state that results once all are applied.
 
 use std::collections::BTreeSet;
 

@@ -28,9 +28,9 @@ pub(super) const DELAY_CHAIN_MAX: usize = 16;
 pub(super) struct TopicSteps {
     /// The topics of the seed that exist.
     pub live: BTreeMap<String, ExistingTopic>,
-    /// Each follows its delay target.
+    /// The topics to create, each after its delay target.
     pub create: Vec<TopicPlan>,
-    /// Each with its new number of partitions.
+    /// The topics to add partitions to, each with its new partition count.
     pub grow: Vec<(String, i32)>,
     pub alter: Vec<PendingSettings>,
     pub delete: Vec<String>,
@@ -40,7 +40,7 @@ pub(super) struct TopicSteps {
 pub(super) struct ExistingTopic {
     pub partitions: i32,
     pub replicas: usize,
-    /// Its own settings, and the inherited ones that were asked for.
+    /// The topic's own settings, and the inherited ones that were requested.
     pub settings: Vec<ConfigDescription>,
 }
 
@@ -285,7 +285,8 @@ pub(super) fn rejection(seed: &Seed, operation: &str, refusal: &Refusal) -> Stri
     }
 }
 
-/// How many delay topics of the seed a record passes, from this topic on. `None` if they form a cycle.
+/// The number of the seed's delay topics that a record passes through, starting at this topic. `None` if they form a
+/// cycle.
 pub(super) fn delay_depth(seed: &Seed, topic: &str) -> Option<usize> {
     let next = |name: &&str| seed.topics.get(*name)?.settings.value(DELAY_TARGET);
     let depth = std::iter::successors(Some(topic), next).skip(1).take(DELAY_CHAIN_MAX + 1).count();

@@ -1,7 +1,7 @@
-//! The batches that a partition is restored with.
+//! The sequence of batches that restores one partition.
 //!
-//! Invariants: they cover every offset from 0 to the end of the copy, without a gap; the same copy always gives the
-//! same batches, so a later run knows those of an earlier one.
+//! Invariants: the batches cover every offset from 0 to the end of the backup copy without a gap. The same copy always
+//! yields the same batches, so a later run can recognize those of an earlier one.
 
 use std::collections::VecDeque;
 

@@ -1,11 +1,11 @@
-//! Refuses a restore that delayed delivery would interfere with, or that would switch a delivery off.
+//! Rejects a restore that delayed delivery would interfere with, or that would turn off a delivery.
 
 use crate::delay_routes::{delay_routes, delay_sources};
 use ottla_client::KafkaClient;
 use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 
-/// Fails if a delay topic delivers to `target`. Its records would get between the restored ones, and would be lost
-/// with the failed restore.
+/// Fails if a delay topic delivers to `target`. Its records would be interleaved with the restored ones, and would be
+/// lost with the failed restore.
 pub(super) async fn check_no_delivery_to(client: &KafkaClient, target: &str) -> Result<(), String> {
     for from in delay_sources(client, target).await? {
         // A topic whose settings are hidden counts as delivering.

@@ -1,4 +1,4 @@
-//! What a restore asks of the cluster about the topic that it fills.
+//! The requests that a restore sends to the cluster for its target topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl LiveTopic<'_> {
         })
     }
 
-    /// Creates the topic, unless another client is faster, and waits until it is known.
+    /// Creates the topic, unless another client does so first, and waits until it appears in the metadata.
     pub(super) async fn create(&self, plan: &TopicPlan) -> Result<TopicShape, ClientError> {
         let name = self.name;
         if let Err(error) = self.client.create_topic(plan).await
@@ -69,7 +69,7 @@ impl LiveTopic<'_> {
         set.map_err(|error| error.about(format_args!("cannot configure topic {}", self.name)))
     }
 
-    /// Some whole batches, from the one that holds `from` on.
+    /// Fetches complete batches, starting with the one that contains `from`.
     pub(super) async fn fetch(
         &self,
         partition: PartitionIndex,
@@ -79,7 +79,7 @@ impl LiveTopic<'_> {
         Ok(batches(fetched.unwrap_or_default().records).map_while(Result::ok).collect())
     }
 
-    /// Stores restored batches on all replicas in sync. False if the log does not end where they begin.
+    /// Appends restored batches to all in-sync replicas. Returns false if the log does not end where they begin.
     pub(super) async fn append(&self, partition: PartitionIndex, batches: Bytes) -> Result<bool, String> {
         let Err(error) = self.client.produce(self.name, partition, batches).await else { return Ok(true) };
         let advice = match error.code() {
@@ -92,9 +92,9 @@ impl LiveTopic<'_> {
         Err(format!("{}: {advice}", String::from(error)))
     }
 
-    /// Makes `start` the first offset of a partition.
+    /// Sets the log start offset of a partition to `start`.
     pub(super) async fn start_at(&self, partition: PartitionIndex, start: Offset) -> Result<(), String> {
-        // The leader may not know yet that compaction is off, or a new leader what is committed.
+        // The leader may not know yet that compaction is off, and a new leader may not know yet what is committed.
         let is_retriable = |code| is_retriable(code) || code == ErrorCode::OffsetOutOfRange;
         let client = self.client.with_retries(RetryPolicy { is_retriable, ..RetryPolicy::DEFAULT });
         let is_retriable = |code| code == ErrorCode::PolicyViolation;
@@ -112,7 +112,8 @@ impl LiveTopic<'_> {
         })
     }
 
-    /// Commits offsets for a group without members. They have no leader epoch: those of the new topic begin anew.
+    /// Commits offsets for a group without members. They have no leader epoch, because the new topic's epochs start
+    /// over.
     pub(super) async fn commit(
         &self,
         group: &str,

@@ -1,12 +1,12 @@
-//! `ottla restore-topic`: one topic goes from backups into a live cluster, every record to the offset that it had.
+//! `ottla restore-topic`: restores one topic from backups into a live cluster, preserving the offset of every record.
 //!
 //! ```text
 //!  create ─► compare what is there ─► retention and compaction off ─► append the rest ─► settings ─► groups
 //! ```
 //!
-//! Invariants: a leader appends a restored batch only where its log ends (`ottla_records::restored`), so nothing is
-//! stored twice or at another offset, even while other producers write. A topic that exists is changed only after all
-//! its records were found to be those of the backup.
+//! Invariants: a leader appends a restored batch only at its log end offset (`ottla_records::restored`), so nothing is
+//! stored twice or at a different offset, even while other producers write. An existing topic is changed only after all
+//! its records have been verified to match the backup.
 
 mod batches;
 mod delay_checks;
@@ -29,14 +29,14 @@ use ottla_offline::{LogCopy, TopicBackup};
 use ottla_records::restored::RestoredBatch;
 use ottla_records::{BatchHeader, RecordChoice};
 
-/// About the bytes of one request.
+/// The approximate size of one request.
 const REQUEST_BYTES: usize = 1 << 20;
 
-/// The settings of a topic while it is filled: nothing is deleted, and its start can be set.
+/// The topic's settings during the restore: nothing is deleted, and the log start offset can be set.
 const WHILE_FILLED: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
-/// Kafka's `retention.ms`, for a topic that sets none.
+/// Kafka's default `retention.ms`, for a topic that sets none.
 const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 /// What to do about a topic that clients have created or written to.
@@ -47,16 +47,16 @@ const ADVICE: &str = "A client may have auto-created the topic (auto.create.topi
 /// What was restored.
 #[derive(Default)]
 pub struct RestoredTopic {
-    /// Records of the backup that the topic has been given, by this run or an earlier one.
+    /// The number of backup records written to the topic, by this run or an earlier one.
     pub records: u64,
     pub groups: usize,
-    /// For each group whose offsets could not be set, a sentence.
+    /// One message for each group whose offsets could not be set.
     pub refused_groups: Vec<String>,
-    /// What the operator should know, as sentences.
+    /// Notes for the operator, as sentences.
     pub notes: Vec<String>,
 }
 
-/// One run.
+/// The state of one restore run.
 pub struct TopicRestore<'a> {
     env: Env,
     backup: &'a TopicBackup,
@@ -88,7 +88,8 @@ impl<'a> TopicRestore<'a> {
         TopicRestore { env, backup, live, done_bytes, restored, retained_from_ms, expired_records: 0 }
     }
 
-    /// Restores records and settings, or says why not; then the offsets of as many groups as it can.
+    /// Restores the records and settings, or fails with the reason. Then restores the offsets of as many groups as it
+    /// can.
     pub async fn run(mut self) -> Result<RestoredTopic, String> {
         let backup = self.backup;
         self.create().await?;
@@ -123,7 +124,7 @@ impl<'a> TopicRestore<'a> {
         Ok(self.restored)
     }
 
-    /// Creates the topic, or refuses one that cannot be filled.
+    /// Creates the topic, or rejects an existing one that cannot be restored into.
     async fn create(&mut self) -> Result<(), String> {
         let backup = self.backup;
         let name = self.live.name;
@@ -154,7 +155,7 @@ impl<'a> TopicRestore<'a> {
         Ok(())
     }
 
-    /// Fails if the restore could create the topic, but not fill it.
+    /// Fails if the restore could create the topic but could not write its records.
     async fn check_new_topic(&self) -> Result<(), String> {
         let backup = self.backup;
         let client = &self.live.client;
@@ -188,14 +189,14 @@ impl<'a> TopicRestore<'a> {
         settings
     }
 
-    /// Refuses a partition unless it holds the first batches of the copy. Returns where it starts and ends.
+    /// Rejects a partition unless it holds a prefix of the copy's batches. Returns its start and end offsets.
     async fn compare(&mut self, partition: PartitionIndex, copy: &LogCopy) -> Result<(Offset, Offset), String> {
         let name = self.live.name;
         let (start, end) = self.live.client.ends(name, partition).await?;
         let differs = |at: Offset| {
             format!("{name}-{partition} already exists and differs from the backup at offset {at}. {ADVICE}")
         };
-        // Once a partition is whole, compaction may have been at work.
+        // Once a partition is completely restored, compaction may have run on it.
         let compacts = self.backup.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         let may_lack = compacts && end == copy.offsets.end;
         let mut batches = RestoredBatches::of(copy);
@@ -220,7 +221,7 @@ impl<'a> TopicRestore<'a> {
         if batches.position == end { Ok((start, end)) } else { Err(differs(batches.position.min(end))) }
     }
 
-    /// Appends what a partition lacks, and sets its start.
+    /// Appends the batches that a partition lacks, and sets its log start offset.
     async fn fill(
         &mut self,
         partition: PartitionIndex,
@@ -229,7 +230,8 @@ impl<'a> TopicRestore<'a> {
     ) -> Result<(), String> {
         let mut batches = RestoredBatches::of(copy);
         loop {
-            // As early as can be: the first batch may hold records that were deleted.
+            // Set the log start offset as early as possible, because the first batch may hold records that were
+            // deleted.
             if start < copy.offsets.start && end >= copy.offsets.start {
                 start = copy.offsets.start;
                 self.live.start_at(partition, start).await?;
@@ -252,8 +254,8 @@ impl<'a> TopicRestore<'a> {
         }
     }
 
-    /// Stores batches. If the log ends elsewhere, it has some of them from a request without an answer, or records of
-    /// another producer.
+    /// Appends batches. If the log ends at a different offset, it either has some of them from a request that got no
+    /// response, or has records from another producer.
     async fn append(&mut self, partition: PartitionIndex, mut batches: VecDeque<RestoredBatch>) -> Result<(), String> {
         let name = self.live.name;
         let mut backoff = RetryPolicy::DEFAULT.begin(&self.env);
@@ -263,7 +265,7 @@ impl<'a> TopicRestore<'a> {
                 break;
             }
             let fetched = self.live.fetch(partition, from).await?;
-            // The log may end after its high watermark for a while.
+            // The high watermark may lag behind the log end offset for a while.
             if fetched.is_empty() && !backoff.wait().await {
                 return Err(format!(
                     "cannot restore {name}-{partition}: its log end offset is not the expected offset {from}. {ADVICE}"
@@ -283,7 +285,7 @@ impl<'a> TopicRestore<'a> {
         let mut count = u64::try_from(batch.header.records_count).unwrap_or(0);
         if batch.header.base_offset < copy.offsets.start {
             count = 0;
-            // The batch was checked when it was read. Its bytes have another base offset than its header.
+            // The batch was validated when it was read. The base offset in its bytes differs from that in its header.
             let _ = ottla_records::visit_records(&batch.bytes, &RecordChoice::since(Offset::MIN), |record| {
                 count += u64::from(record.offset(&batch.header) >= copy.offsets.start);
                 ControlFlow::<()>::Continue(())
@@ -299,7 +301,7 @@ impl<'a> TopicRestore<'a> {
     async fn commit_offsets(&mut self) {
         let backup = self.backup;
         for (group, offsets) in &backup.groups {
-            // The backup with the group may be newer than the one with the partition.
+            // The backup that contains the group may be newer than the one that contains the partition.
             let within = offsets.iter().filter_map(|(partition, (offset, metadata))| {
                 let end = backup.logs.get(usize::try_from(*partition).ok()?)?.offsets.end;
                 Some((*partition, (end.min(*offset), metadata.clone())))
@@ -320,7 +322,8 @@ impl<'a> TopicRestore<'a> {
         }
     }
 
-    /// A group that an earlier run has set may have read on since: it is not rewound.
+    /// Commits a group's offsets without rewinding it, because it may have consumed further since an earlier run
+    /// restored them.
     async fn commit_unless_ahead(
         &mut self,
         group: &str,
@@ -337,12 +340,12 @@ impl<'a> TopicRestore<'a> {
     }
 }
 
-/// The checksum covers all of a batch but its base offset and its leader epoch.
+/// Compares two batches by their headers. The checksum covers the whole batch except its base offset and leader epoch.
 fn is_same(theirs: &BatchHeader, ours: &BatchHeader) -> bool {
     (theirs.base_offset, theirs.batch_length, theirs.crc) == (ours.base_offset, ours.batch_length, ours.crc)
 }
 
-/// True if a stored batch is what compaction has left of ours.
+/// True if a stored batch is the result of compacting the restored batch.
 fn is_compacted(theirs: &BatchHeader, bytes: &Bytes, ours: &RestoredBatch) -> bool {
     let (Ok(left), Ok(all)) = (ottla_records::records(bytes), ottla_records::records(&ours.bytes)) else {
         return false;

@@ -11,7 +11,7 @@ use ottla_client::{ClientError, ConfigChange, ConfigResource, KafkaClient, Topic
 const REMEDY: &str = "Nothing was changed. Exclude the topic from the policy until the restore is complete (see \
                       `ottla policies set --help`), or restore the topic under another name with --as";
 
-/// Checks that a new topic may have the settings that it needs while it is filled.
+/// Checks that policies allow a new topic to have the settings that it needs during the restore.
 pub(super) async fn check_filling(client: &KafkaClient, plan: &TopicPlan) -> Result<(), String> {
     explain_filling(client.propose_topic(plan, true).await.map(drop))
 }
@@ -46,7 +46,7 @@ pub(super) async fn check_unprotected(client: &KafkaClient, topic: &str) -> Resu
     ))
 }
 
-/// Explains a violation in the outcome of a request that has the settings for filling. Ignores other errors.
+/// Explains a policy violation in the outcome of a request with the temporary restore settings. Ignores other errors.
 pub(super) fn explain_filling(outcome: Result<(), ClientError>) -> Result<(), String> {
     match violation(outcome) {
         Some(why) => {
@@ -56,7 +56,7 @@ pub(super) fn explain_filling(outcome: Result<(), ClientError>) -> Result<(), St
     }
 }
 
-/// The controller's message, which ends with a full stop.
+/// The controller's message for a policy violation, which ends with a period.
 fn violation(outcome: Result<(), ClientError>) -> Option<String> {
     match outcome {
         Err(ClientError::Refused { refusal, .. }) if refusal.code == ErrorCode::PolicyViolation => {

@@ -1,5 +1,5 @@
-//! The memory limit of this process: the least that the machine and the cgroups of the process, such as a container's,
-//! allow.
+//! The memory limit of this process: the lowest of the machine's memory and the limits of the process's cgroups, such
+//! as a container's.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::field;
 use crate::system::figures::MemoryLimit;
 
-/// The folder of a cgroup that this process is in, directly or not.
+/// The directory of a cgroup that contains this process, directly or indirectly.
 struct Cgroup {
     folder: PathBuf,
     is_v1: bool,
@@ -48,7 +48,7 @@ fn cgroups(root: &Path) -> Vec<Cgroup> {
 impl Cgroup {
     fn limit(&self) -> Option<MemoryLimit> {
         let in_file = |name| (name, self.number(name));
-        // Version 1 shows the limit of ancestors that a container cannot see, such as that of an ECS task.
+        // cgroup v1 reports the limit of ancestors that a container cannot see, such as that of an ECS task.
         let inherited = "hierarchical_memory_limit";
         let limits = match self.is_v1 {
             true => [in_file("memory.limit_in_bytes"), (inherited, self.statistic(inherited))],

@@ -1,4 +1,4 @@
-//! The pages of ACLs: the list, adding and removing.
+//! The pages that list, add and remove ACLs.
 
 use maud::html;
 
@@ -71,7 +71,7 @@ pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: Console
         .show()
 }
 
-/// Adds the column with the button that removes a grant, for a caller who may.
+/// Adds a column with a button that removes the grant, if the caller has permission to do so.
 pub(super) fn with_removal<'a>(listing: Listing<'a, AclGrant>, visit: &'a Visit) -> Listing<'a, AclGrant> {
     if !may_change(visit) {
         return listing;
@@ -163,7 +163,7 @@ fn new_page(visit: &Visit) -> ConsolePage {
     ConsolePage::new(MenuEntry::ACLS, "Add ACLs").body(form)
 }
 
-/// The page that removes ACLs of a grant, without their operations.
+/// A link to the page that removes a grant's ACLs. The link does not include the operations.
 fn removal_link(visit: &Visit, grant: &AclGrant) -> Link {
     visit
         .link(&["acls", "remove"])
@@ -175,7 +175,7 @@ fn removal_link(visit: &Visit, grant: &AclGrant) -> Link {
         .with("host", &grant.host)
 }
 
-/// The grant that [`removal_link`] names, with its texts exactly as they are stored.
+/// Parses the grant from a [`removal_link`], keeping its strings exactly as they are stored.
 fn linked_grant(visit: &Visit) -> Result<AclGrant, PageFailure> {
     let [principal, name, host] = ["principal", "name", "host"].map(|key| visit.exact(key).unwrap_or_default());
     read_grant(visit, principal, name, host)

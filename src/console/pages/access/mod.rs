@@ -1,4 +1,5 @@
-//! The pages of users, roles and ACLs, and what they share. Names travel in the query, because they may be any text.
+//! The pages for users, roles and ACLs, and their shared code. Names are passed in the query string, because they can
+//! contain any text.
 
 mod acls;
 mod roles;
@@ -59,7 +60,7 @@ fn may_change(visit: &Visit) -> bool {
     visit.caller.may_see(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
 }
 
-/// The parameter `name`, which says whom a page is about.
+/// Returns the `name` query parameter, which identifies the user or role that a page is about.
 fn named(visit: &Visit) -> Result<&str, PageFailure> {
     let name = visit.query.get("name").filter(|name| !name.is_empty());
     name.ok_or_else(|| PageFailure::invalid("The URL is missing the 'name' parameter"))
@@ -84,7 +85,7 @@ fn principal(visit: &Visit, text: &str) -> Markup {
     html! { @if let Some(link) = link { a href=(link) { (name(text)) } } @else { (name(text)) } }
 }
 
-/// The columns that say what a grant allows or denies, and on what.
+/// Adds the columns that show which operations a grant allows or denies, and on which resource.
 fn with_permissions<'a>(listing: Listing<'a, AclGrant>) -> Listing<'a, AclGrant> {
     listing.column("Resource", |grant| html! { span.prose { (resource(&grant.pattern)) } }).column(
         "Operations",
@@ -100,7 +101,7 @@ fn with_permissions<'a>(listing: Listing<'a, AclGrant>) -> Listing<'a, AclGrant>
     )
 }
 
-/// As `resource_phrase`, with the name set off.
+/// Like `resource_phrase`, but with the resource name highlighted.
 fn resource(pattern: &ResourcePattern) -> Markup {
     let phrase = resource_phrase(pattern);
     let is_every = pattern.pattern_type == PatternType::Literal && pattern.name == WILDCARD;
@@ -113,7 +114,7 @@ fn resource(pattern: &ResourcePattern) -> Markup {
     }
 }
 
-/// A form in a card, which is sent to `action`. Cancel leads `back`.
+/// A form in a card. It is submitted to `action`, and its Cancel button links to `back`.
 fn form_card(title: &str, action: &Link, fields: Markup, button: Markup, back: &Link) -> Markup {
     card(
         title,
@@ -126,7 +127,7 @@ fn form_card(title: &str, action: &Link, fields: Markup, button: Markup, back: &
     )
 }
 
-/// Shows a form, and above it why it was refused.
+/// Shows a form, with the error above it if the submission was rejected.
 fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
     match failure {
         Some(failure) => page.failed(&failure).show(),
@@ -134,7 +135,7 @@ fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
     }
 }
 
-/// What stands in the place of roles and ACLs where they cannot exist.
+/// The page shown instead of roles or ACLs when the cluster has no authorizer.
 fn without_authorizer(entry: MenuEntry) -> PageOutcome {
     ConsolePage::new(entry, entry.name).body(authorizer_advice()).show()
 }

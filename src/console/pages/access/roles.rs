@@ -1,4 +1,4 @@
-//! The pages of roles: the list, one role with its members and rights, creating and deleting.
+//! The pages that list, create and delete roles, and show one role with its members and permissions.
 
 use maud::{Markup, html};
 
@@ -14,7 +14,7 @@ use ottla_tools::access::{
     AccessError, ClusterAccess, PRESETS, RoleDescription, RolePreset, RoleScope, grants_of, member_principal,
 };
 
-/// So many members of a role are named in the list of roles.
+/// The number of members shown for each role in the role list.
 const MEMBERS_SHOWN: usize = 3;
 
 pub(super) async fn list(visit: Visit) -> PageOutcome {
@@ -74,7 +74,7 @@ pub(super) async fn create(visit: Visit) -> PageOutcome {
 pub(super) async fn assign(visit: Visit) -> PageOutcome {
     let role = named(&visit)?;
     let client = visit.client();
-    // The button of a member without effect has it exactly as it is stored.
+    // The button for an inactive member passes the principal exactly as it is stored.
     let member = visit.query.get("stored").map_or_else(|| member_principal(visit.text("member")), String::from);
     let access = ClusterAccess::read(&client, None).await?;
     match access.assign(&client, role, std::slice::from_ref(&member)).await {
@@ -104,7 +104,7 @@ pub(super) async fn unassign(visit: Visit) -> PageOutcome {
     let member = visit.exact("member").unwrap_or_default();
     let access = ClusterAccess::read(&client, None).await?;
     access.unassign(&client, role, &[member.to_owned()]).await?;
-    // A role without rights ends with its last member.
+    // A role without permissions ceases to exist when its last member is removed.
     let next =
         if access.role(role)?.acls.is_empty() { visit.link(&["roles"]) } else { role_link(&visit, "role", role) };
     PageResponse::done(next, format!("Removed {member} from role {role}"))
@@ -239,7 +239,7 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
     ConsolePage::new(MenuEntry::ROLES, "Create role").body(html! { (warning) (form) })
 }
 
-/// Asks before a change that takes the role's rights from clients.
+/// Shows a confirmation page for a change that revokes the role's permissions from clients.
 fn confirmation(visit: &Visit, role: &RoleDescription, deed: &str, effect: Markup) -> PageOutcome {
     let back = role_link(visit, "role", &role.name);
     let grants = grants_of(&role.acls);

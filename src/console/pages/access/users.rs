@@ -1,6 +1,6 @@
-//! The pages of users: the list, one user with its roles and rights, passwords, and deleting.
+//! The pages that list and delete users, set passwords, and show one user with its roles and permissions.
 //!
-//! Invariant: no page has a password in it, also none that was just typed.
+//! Invariant: no page contains a password, not even one that was just entered.
 
 use maud::{Markup, html};
 
@@ -132,7 +132,7 @@ pub(super) async fn delete(visit: Visit) -> PageOutcome {
 }
 
 async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(), PageFailure> {
-    // Never from the query, which proxies log.
+    // Never read passwords from the query string, which proxies log.
     let [password, again] = ["password", "again"].map(|key| visit.form.as_ref()?.get(key));
     if password != again {
         return Err(PageFailure::invalid("The passwords do not match"));

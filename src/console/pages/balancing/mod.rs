@@ -1,4 +1,4 @@
-//! The pages of draining and balancing: what is in force with its progress, and the requests.
+//! The pages for draining and balancing: the active jobs with their progress, and the forms that start and cancel them.
 
 mod plan;
 mod progress;

@@ -1,4 +1,4 @@
-//! A report of the controller as parts of a page: figures, obstacles, brokers and moves. Pure.
+//! Renders the controller's balancing report as page sections: statistics, obstacles, brokers and reassignments. Pure.
 
 use maud::{Markup, html};
 
@@ -10,15 +10,15 @@ use ottla_base::phrases::{byte_size, counted, grouped, time_span};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::balancing::{least_time_ms, words};
 
-/// The planned moves that a page lists.
+/// The maximum number of planned reassignments that a page lists.
 pub(super) const MOVES_LISTED: usize = 500;
 
-/// True if the caller may start and cancel.
+/// True if the caller may start and cancel balancing runs and drains.
 pub(super) fn may_request(visit: &Visit) -> bool {
     visit.caller.may_see(Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME)
 }
 
-/// Why the work waits, or cannot be finished.
+/// Banners that explain why balancing is waiting or cannot complete.
 pub(super) fn hindrances(report: &BalancingReport) -> Markup {
     html! {
         div.stack {
@@ -53,7 +53,7 @@ pub(super) fn figures(report: &BalancingReport) -> Markup {
     }
 }
 
-/// Each broker now and at the end of the plan.
+/// A table of each broker's current state and its state once the plan completes.
 pub(super) fn brokers(report: &BalancingReport) -> Listing<'_, BrokerBalance> {
     Listing::titled("Brokers", &report.brokers)
         .column("Broker", |broker| {
@@ -83,7 +83,7 @@ pub(super) fn brokers(report: &BalancingReport) -> Listing<'_, BrokerBalance> {
         )
 }
 
-/// The moves under way, and the first of the planned ones.
+/// Tables of the active reassignments and of the first planned ones.
 pub(super) fn moves(visit: &Visit, report: &BalancingReport) -> Markup {
     let copied = |moved: &PartitionMove| match moved.bytes {
         0 => none(),

@@ -1,4 +1,5 @@
-//! The page of what is in force and how far it is; while nothing is, of what a run would move.
+//! The page that shows active balancing jobs and their progress. If none is active, it previews what a balancing run
+//! would move.
 
 use maud::{Markup, html};
 
@@ -31,7 +32,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::BALANCING, "Balancing").summary(summary).body(body).live().show()
 }
 
-/// With `is_idle`, the plan is that of a run which is not ordered. The buttons are here because they change with it.
+/// The status banner. If `is_idle`, the report is a preview of a run that has not been requested. The buttons are in
+/// the banner because they change with the status.
 fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
     let has_work = report.partitions_left > 0;
     let has_obstacles = !report.obstacles.is_empty();

@@ -1,4 +1,4 @@
-//! Starting a run or a drain after a preview of its plan, and cancelling them.
+//! The handlers that preview, start and cancel a balancing run or a drain.
 
 use std::num::NonZeroU16;
 
@@ -73,7 +73,8 @@ pub(super) async fn cancel_drain(visit: Visit) -> PageOutcome {
     done(&visit, format!("Broker {id} is no longer draining. Completed reassignments are not reverted"))
 }
 
-/// The button that starts the `work`, which is `run` or `drain`, with the `parameter` of the plan that is shown.
+/// A card with the button that starts `work`, which is `run` or `drain`. It submits the `parameter` of the displayed
+/// plan.
 fn request_card(visit: &Visit, report: &BalancingReport, (work, parameter): (&str, &str), effect: &str) -> Markup {
     let body = html! {
         p { (effect) " " (words::work_left(report)) "." }

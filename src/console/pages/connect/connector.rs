@@ -73,7 +73,7 @@ fn buttons(visit: &Visit, status: &ConnectorStatus) -> Markup {
     html! {
         form method="post" action=(connector_link(visit, page, &status.cluster, &status.name)) { button { (label) } }
         (restart_form(visit, status, "all", html! { button { "Restart all" } }))
-        // It comes last, so that no other button takes its place when a refresh removes it.
+        // This button comes last, so that no other button takes its place when a refresh removes it.
         @if status.health().has_failure() {
             (restart_form(visit, status, "failed", html! { button.primary { "Restart failed" } }))
         }

@@ -72,7 +72,8 @@ fn cluster_links(visit: &Visit, clusters: &[String]) -> Markup {
     }
 }
 
-/// Each lag costs a request, so only the rows of this page get one, unless the list is sorted by lag.
+/// Returns the groups whose lag to fetch. Each costs a request, so only the rows on this page are included, unless the
+/// list is sorted by lag.
 fn groups_to_measure(visit: &Visit, list: &ConnectorList, has_several: bool) -> BTreeSet<String> {
     let rows: Vec<&ConnectorStatus> = match ListQuery::new(visit, None).sort.trim_start_matches('-') {
         "lag" => list.connectors.iter().collect(),

@@ -1,4 +1,4 @@
-//! What the pages of Kafka Connect share: the client, links, badges, and the page for an error.
+//! Code shared by the Kafka Connect pages: the client, links, badges, and the error page.
 
 use maud::{Markup, html};
 
@@ -17,7 +17,7 @@ pub(super) fn selected_cluster(visit: &Visit) -> Option<&str> {
     visit.exact("cluster").filter(|cluster| !cluster.is_empty())
 }
 
-/// A page or a form of one connector. Its name goes into the query, where a browser changes no character of it.
+/// A link to a connector's page or form. The name goes into the query string, where browsers leave it unchanged.
 pub(super) fn connector_link(visit: &Visit, page: &str, cluster: &str, name: &str) -> Link {
     visit.link(&["connect", page]).with("cluster", cluster).with("name", name)
 }
@@ -41,7 +41,8 @@ pub(super) fn state_badge(state: &str) -> Markup {
     badge(tone, &state.to_lowercase())
 }
 
-/// The console's own page for a server error would blame the Kafka cluster for a worker's fault.
+/// Renders a Connect error. The console's generic server error page would blame the Kafka cluster for a worker's
+/// failure.
 pub(super) fn error_page(visit: &Visit, error: ConnectError) -> PageOutcome {
     let status = match &error {
         ConnectError::Client(error) => return Err(error.clone().into()),

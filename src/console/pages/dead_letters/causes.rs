@@ -1,4 +1,5 @@
-//! The letters of one topic that wait, grouped by source and error, and the choice of those that are to go back.
+//! The page that shows a topic's pending dead-letter records, grouped by source and error, and lets the user select
+//! which to redrive.
 
 use std::cmp::Reverse;
 use std::time::Duration;

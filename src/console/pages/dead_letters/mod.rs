@@ -1,5 +1,5 @@
-//! The pages of dead letters: their topics, what lies in one, and the redrive. The letters themselves are shown by the
-//! pages of records.
+//! The dead-letter pages: the list of dead-letter topics, a summary of one topic, and the redrive. Individual
+//! dead-letter records are shown by the record pages.
 
 mod causes;
 mod redrive;

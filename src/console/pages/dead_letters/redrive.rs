@@ -1,7 +1,8 @@
-//! The redrive: a dry run on a page, and the run that its form begins.
+//! Redrive of dead-letter records: a page that shows a dry run, and the real run that its form starts.
 //!
-//! Invariants: the form names the offsets that the dry run has looked at and the number of letters that it would send,
-//! and the run keeps within both. A run whose browser leaves ends where all that it has sent is remembered.
+//! Invariants: the form carries the offsets that the dry run examined and the number of records that it would send, and
+//! the real run stays within both. If the browser disconnects, the run stops at a point where progress has been saved
+//! for everything sent.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -22,12 +23,12 @@ use ottla_tools::redrive::{RedrivePlan, RedriveProgress, RedriveReport, RedriveS
 use ottla_web::{Operation, ResourceType};
 
 const DRY_RUN_TIME_MAX: Duration = Duration::from_secs(10);
-/// Of a run whose browser has no script, and so waits without news.
+/// The time limit of a run for a browser without JavaScript, which waits without progress updates.
 const SILENT_TIME_MAX: Duration = Duration::from_secs(20);
 const UPDATE_EVERY: Duration = Duration::from_millis(200);
 const REASONS_SHOWN_MAX: usize = 20;
 
-/// What a run has done, and why it has ended early.
+/// The report of a run, and the error if it ended early.
 type RedriveEnd = (RedriveReport, Result<(), String>);
 
 pub(super) async fn preview(visit: Visit) -> PageOutcome {
@@ -77,7 +78,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let principal = visit.caller.name();
     let deadline = (!visit.wants_updates).then(|| env.now() + SILENT_TIME_MAX);
     let (teller, progress) = watch::channel(0);
-    // A task, because a request that is dropped would end between sending letters and remembering them.
+    // Run in a separate task, because a dropped request could otherwise be cancelled between sending records and saving
+    // progress.
     let run = env.spawn(async move {
         let mut watch = |progress: RedriveProgress| {
             let is_late = deadline.is_some_and(|deadline| client.env().now() >= deadline);
@@ -127,14 +129,15 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     Ok(PageResponse::Updates(changes.chain(last).map(|shown| PageUpdate::replace("progress", shown)).boxed()))
 }
 
-/// The plan and the scope of a request whose caller may read the letters and remember what was sent.
+/// Parses the plan and scope from the request, and checks that the caller may read the dead-letter records and save
+/// progress.
 async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFailure> {
     let topic = visit.text("name");
     let to = Some(visit.text("to")).filter(|to| !to.is_empty()).map(str::to_owned);
     let mut plan = RedrivePlan { to, again: visit.flag("again"), is_from_console: true, ..RedrivePlan::of(topic) };
     plan.filter.origins.extend(Some(visit.text("from")).filter(|from| !from.is_empty()).map(str::to_owned));
     partition_count(&visit.client(), topic).await?;
-    // Without its right on the group, a run would fail only after it has sent letters.
+    // Without permission on the group, a run would fail only after it had already sent records.
     for (kind, noun, named) in [(ResourceType::Topic, "topic", topic), (ResourceType::Group, "group", &plan.memory)] {
         if !visit.caller.may(Operation::Read, kind, named) {
             let why = format!("To redrive, {} needs Read permission on {noun} {named}", visit.caller.name());
@@ -149,7 +152,7 @@ async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFai
     Ok((plan, RedriveScope { offsets, causes: causes.collect::<Result<_, _>>()? }))
 }
 
-/// `partition.first.end`, with commas between partitions.
+/// Parses a comma-separated list of ranges, each in the format `partition.first.end`.
 fn parse_offsets(text: &str) -> Option<BTreeMap<PartitionIndex, Range<Offset>>> {
     let ranges = text.split(',').map(|range| match Vec::from_iter(range.split('.'))[..] {
         [partition, first, end] => Some((partition.parse().ok()?, first.parse().ok()?..end.parse().ok()?)),
@@ -158,7 +161,7 @@ fn parse_offsets(text: &str) -> Option<BTreeMap<PartitionIndex, Range<Offset>>> 
     ranges.collect()
 }
 
-/// The fields that both forms pass on.
+/// The hidden fields that both forms pass on.
 fn choice(visit: &Visit) -> Markup {
     html! { (hidden("name", visit.text("name"))) @for id in visit.query.all("cause") { (hidden("cause", id)) } }
 }

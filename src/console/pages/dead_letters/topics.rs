@@ -1,4 +1,4 @@
-//! The list of dead-letter topics: those that share groups name, and those whose names say so.
+//! The list of dead-letter topics: those configured for a share group, and those with a conventional dead-letter name.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const GROUPS_SHOWN_MAX: usize = 3;
 
 struct LetterTopic {
     name: String,
-    /// The share groups that name it.
+    /// The share groups that use this topic as their dead-letter topic.
     groups: Vec<String>,
     offsets: Option<u64>,
 }
@@ -82,7 +82,8 @@ fn found_by(visit: &Visit, groups: &[String]) -> Markup {
     }
 }
 
-/// Such as `dlq.orders`, `orders.DLT`, `orders-dlt`, `ordersDLQ` and `connect-dead-letters`.
+/// True for conventional names, such as `dlq.orders`, `orders.DLT`, `orders-dlt`, `ordersDLQ` and
+/// `connect-dead-letters`.
 fn has_usual_name(topic: &str) -> bool {
     let lower = topic.to_ascii_lowercase();
     lower.contains("dlq")
@@ -90,7 +91,7 @@ fn has_usual_name(topic: &str) -> bool {
         || lower.replace(['.', '-', '_'], "").contains("deadletter")
 }
 
-/// End minus start of each topic; `None` if a partition has no leader.
+/// The end offset minus the start offset, summed for each topic; `None` if a partition has no leader.
 async fn offset_counts(client: &KafkaClient, topics: &[TopicDescription]) -> BTreeMap<String, Option<u64>> {
     let mut names = Vec::new();
     for topic in topics {

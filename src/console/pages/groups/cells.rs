@@ -1,4 +1,4 @@
-//! What the pages of groups share: the group that a visit names, and the badges of states and trends.
+//! Code shared by the group pages: the group that a request refers to, and the badges for states and trends.
 
 use maud::{Markup, html};
 
@@ -9,17 +9,17 @@ use ottla_admin::groups::{GroupLag, LagTrend};
 use ottla_base::error::ErrorCode;
 use ottla_tools::groups::{GroupChangeError, GroupReport, is_rebalancing};
 
-/// The group of a visit. Its id may be empty, or begin with a blank.
+/// The group ID from the request. It may be empty or begin with whitespace.
 pub(super) fn group_id(visit: &Visit) -> &str {
     visit.exact("id").unwrap_or_default()
 }
 
-/// A page of the visit's group: `reset` or `delete`.
+/// A link to the `reset` or `delete` page of the requested group.
 pub(super) fn action_link(visit: &Visit, action: &str) -> Link {
     visit.link(&["groups", action]).with("id", group_id(visit))
 }
 
-/// A page below that of the visit's group.
+/// Creates a page with a breadcrumb to the requested group.
 pub(super) fn action_page(visit: &Visit, title: &str) -> ConsolePage {
     ConsolePage::new(MenuEntry::GROUPS, title).below(group_id(visit), visit.group_link(group_id(visit)))
 }

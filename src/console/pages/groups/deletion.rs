@@ -1,4 +1,4 @@
-//! Deleting a group, or with the parameter `topic` only its offsets in one topic: what would be lost, and the deletion.
+//! Deletes a group or, with the `topic` parameter, only its offsets for that topic. A preview shows what would be lost.
 
 use maud::{Markup, html};
 
@@ -74,7 +74,8 @@ async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
     Ok(action_page(visit, title).body(body))
 }
 
-/// With `offers_each`, a topic that no member reads has a link that deletes its offsets alone.
+/// A table of the group's topics. If `offers_each` is true, each topic that no member consumes has a link that deletes
+/// only its offsets.
 fn topics(visit: &Visit, report: &GroupReport, offers_each: bool) -> Markup {
     let topics: Vec<&[ReportedPartition]> = report.partitions.chunk_by(|one, next| one.topic == next.topic).collect();
     let table = Listing::titled("Offsets", &topics)

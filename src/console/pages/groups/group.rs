@@ -1,4 +1,4 @@
-//! The page of one group: how it is doing, its partitions, its members, its rebalances.
+//! The page for one group: its health, partitions, members and rebalances.
 
 use maud::{Markup, html};
 
@@ -26,7 +26,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     } else {
         transactions::holding(&visit, &topics).await
     };
-    // A coordinator of an earlier version keeps no history.
+    // A coordinator that runs an earlier version keeps no lag history.
     let history = lag_history(&visit.client(), &group.group).await.ok();
     let may = |operation| visit.caller.may_see(operation, ResourceType::Group, &group.group);
     let reads_topics = group.group_type != "classic" || ["", "consumer"].contains(&group.protocol_type.as_str());

@@ -1,6 +1,7 @@
-//! Resetting the offsets of a group: a form, its preview, and the reset.
+//! Resets a group's offsets: the form, the preview, and the reset itself.
 //!
-//! Invariant: the POST carries the offsets of the preview, not the form, so nothing is planned twice.
+//! Invariant: the POST carries the previewed offsets rather than the form's inputs, so the plan is never computed
+//! twice.
 
 use maud::{Markup, html};
 
@@ -71,7 +72,7 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     let value = visit.text("value");
     let expected = |what: &str| PageFailure::invalid(format!("Value: expected {what}"));
     match visit.text("to") {
-        // A value beside these would be ignored, and the person may have meant it.
+        // A value would be ignored with these targets, although the user may have intended it to apply.
         "earliest" | "latest" if !value.is_empty() => {
             Err(expected("no value when you reset to Earliest or Latest. Clear the field"))
         }
@@ -127,7 +128,7 @@ fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
         .number("Change", |planned| planned.shift(), signed)
         .number("New lag", |planned| Some(planned.lag()), grouped);
     let moves: Vec<_> = plan.partitions.iter().map(|planned| written(&planned.change)).collect();
-    // The fields of the form go along, so that a failure shows them again.
+    // Pass the form's fields along, so that they can be shown again after a failure.
     let fields = ["to", "value", "topic", "partitions"].into_iter();
     let action = fields.fold(action_link(visit, "reset"), |link, field| link.with(field, visit.text(field)));
     html! {
@@ -145,7 +146,7 @@ fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
     }
 }
 
-/// `orders:0:17:5`. The name of a topic has neither colons nor spaces.
+/// Encodes an offset change, such as `orders:0:17:5`. Topic names contain neither colons nor spaces.
 fn written(OffsetMove { topic, partition, from, to }: &OffsetMove) -> String {
     format!("{topic}:{partition}:{}:{to}", from.map(|from| from.to_string()).unwrap_or_default())
 }

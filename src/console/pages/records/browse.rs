@@ -1,4 +1,4 @@
-//! The tab Records of a topic: one page of records, with links to the older and the newer ones.
+//! A topic's Records tab: one page of records, with links to older and newer pages.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -41,7 +41,7 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
     let order = order_of(visit);
     let selection = RecordSelection::of(visit, &client, count).await?;
     let _turn = visit.turn_for_records().await;
-    // A page begins at the place that its link names, so it may be read against the order in which it is shown.
+    // A page starts at the position given in its link, so it may have to be read in the reverse of its display order.
     let direction = match (visit.text("after"), visit.text("before")) {
         ("", "") => order,
         ("", _) => ScanOrder::NewestFirst,
@@ -74,7 +74,7 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
     })
 }
 
-/// The links to the pages on both sides of the offsets that are shown, in the order of the list.
+/// Links to the pages before and after the displayed offsets, in the list's sort order.
 fn pager(visit: &Visit, selection: &RecordSelection, shown: &OffsetRanges, order: ScanOrder) -> Markup {
     let link = |name, edge: fn(&Range<Offset>) -> Offset, is_beyond: fn(&Offset, &Offset) -> bool| {
         let has_more = shown.values().zip(selection.chosen.values()).any(|(at, all)| is_beyond(&edge(all), &edge(at)));
@@ -92,7 +92,8 @@ fn pager(visit: &Visit, selection: &RecordSelection, shown: &OffsetRanges, order
     }
 }
 
-/// Markers and compaction leave offsets without records, so these are not called records.
+/// Describes the selection as a number of offsets, not records, because transaction markers and compaction leave
+/// offsets without records.
 fn extent(selection: &RecordSelection) -> String {
     let chosen = offset_count(&selection.chosen);
     let stored = offset_count(&selection.stored);

@@ -1,6 +1,6 @@
-//! The fields of values that a list shows as columns, and those that it suggests. Pure.
+//! The fields of record values that a list shows as columns or suggests as columns. Pure.
 //!
-//! Invariant: the work for a record is bounded, because the fields of a large value are not read.
+//! Invariant: the work per record is bounded, because large values are not parsed for fields.
 
 use std::cell::OnceCell;
 
@@ -36,12 +36,12 @@ impl FieldColumns {
         self.chosen.iter().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// The fields of the values that [`FieldColumns::cells`] has seen.
+    /// The field names found in the values that were passed to [`FieldColumns::cells`].
     pub(super) fn suggested(&self) -> Vec<String> {
         self.found.lock().1.clone()
     }
 
-    /// What `cell` makes of the JSON of each chosen field; `None` if the value has none of them.
+    /// Applies `cell` to the JSON of each chosen field. Returns `None` if the value has none of the fields.
     pub(super) fn cells<T>(&self, value: &[u8], cell: impl Fn(&str) -> T) -> Option<Vec<Option<T>>> {
         let json = Some(value).filter(|value| value.len() <= VALUE_BYTES_MAX).and_then(|it| str::from_utf8(it).ok())?;
         self.sample(json);

@@ -1,4 +1,4 @@
-//! The controls of the Records tab: its buttons, the form that chooses records and decoders, and the choice of columns.
+//! The controls of the Records tab: its buttons, the form that selects records and decoders, and the column picker.
 
 use maud::{Markup, html};
 
@@ -16,10 +16,10 @@ use ottla_tools::records::KeyOrValue;
 use ottla_web::{Operation, ResourceType};
 
 const CALENDAR: &str = "M4 4.5h12v12H4zm0 4h12M7 2.5v3.5m6-3.5v3.5";
-/// Further suggestions are behind "More".
+/// The number of column chips shown. Further suggestions are collapsed under "More".
 const CHIPS_SHOWN_MAX: usize = 12;
 
-/// The frame of the tab, with the buttons that lead to its other pages.
+/// The layout of the tab, with the buttons that lead to its other pages.
 pub(super) fn records_page(visit: &Visit) -> ConsolePage {
     let topic = &*visit.parameters[0];
     let may = |operation| visit.caller.may_see(operation, ResourceType::Topic, topic);
@@ -46,7 +46,7 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
     })
 }
 
-/// The form that chooses the records of a topic with `count` partitions, and how they are shown.
+/// The form that selects records from a topic with `count` partitions and controls how they are displayed.
 pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
     let topic = &*visit.parameters[0];
     let cause = visit.text("cause");
@@ -141,7 +141,8 @@ pub(super) fn column_choice(visit: &Visit, columns: &FieldColumns) -> Markup {
     }
 }
 
-/// The conditions from number `at` on. Those after the last one in use are each behind "Add condition".
+/// Renders the search conditions from index `at` onwards. Each one after the last condition in use is collapsed under
+/// "Add condition".
 fn conditions(visit: &Visit, at: usize) -> Markup {
     let Some(&[text, place, named, test]) = CONDITIONS.get(at) else { return html! {} };
     let [text_label, place_label, name_label, test_label] = ["Search", "Search in", "Name", "Operator"]

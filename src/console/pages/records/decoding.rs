@@ -1,6 +1,6 @@
-//! Keys and values as the chosen decoders read them. The schemas are those that the caller may read.
+//! Decodes keys and values with the selected decoders, using only the schemas that the caller may read.
 //!
-//! Invariant: what cannot be decoded stays as it is, and the reason goes with it.
+//! Invariant: data that cannot be decoded is returned unchanged, together with the reason.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use ottla_schemas::{JsonStyle, SchemaType, WorkBudget};
 use ottla_tools::records::{BareProtoDecoder, KeyOrValue};
 use ottla_web::WebError;
 
-/// Records are shown without their schemas rather than late.
+/// After this time, records are shown without their schemas instead of delaying the page.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
 const KNOWN_MAX: usize = 1000;
 
@@ -26,9 +26,9 @@ type SchemaLookup = Result<Arc<FoundSchema>, WebError>;
 
 /// Decodes the records of one topic.
 pub(super) struct PartDecoder {
-    /// Of the key and the value.
+    /// The formats of the key and the value.
     pub formats: [PartFormat; 2],
-    /// For a part whose format is `Protobuf`: its decoder, or why there is none.
+    /// For each part whose format is `Protobuf`: its decoder, or the reason that none is available.
     pub proto_decoders: [Option<Result<BareProtoDecoder, String>>; 2],
     text_bytes_max: usize,
     topic: String,
@@ -37,11 +37,11 @@ pub(super) struct PartDecoder {
     known: Mutex<BTreeMap<(KeyOrValue, SchemaRef), SchemaLookup>>,
 }
 
-/// A key or a value that is not null.
+/// The result of decoding a non-null key or value.
 pub(super) struct DecodedPart {
-    /// The text that the decoder has made, or else the bytes as they are stored.
+    /// The decoded text, or else the stored bytes.
     pub bytes: Bytes,
-    /// The decoder that has made the text; `Auto` for stored bytes.
+    /// The decoder that produced the text; `Auto` for stored bytes.
     pub format: PartFormat,
     pub schema: Option<Arc<FoundSchema>>,
     /// The full name of its Protobuf message type.
@@ -59,7 +59,7 @@ pub(in crate::pages) fn subject_link(visit: &Visit, subject: &str) -> Link {
     visit.link(&["schemas", "subject"]).with("name", subject)
 }
 
-/// A type of schemas as people write it.
+/// The display name of a schema type.
 pub(in crate::pages) fn type_name(in_api: &str) -> &str {
     match in_api {
         "AVRO" => "Avro",
@@ -76,7 +76,7 @@ impl DecodedPart {
 }
 
 impl PartDecoder {
-    /// It knows the schemas of all records that were stored before this call.
+    /// Creates a decoder that knows the schemas of all records stored before this call.
     pub(super) async fn new(visit: &Visit, topic: &str) -> Result<PartDecoder, PageFailure> {
         let formats = PartFormat::parse(|name| visit.text(name)).map_err(PageFailure::invalid)?;
         let registry = visit.registry();
@@ -101,7 +101,7 @@ impl PartDecoder {
         })
     }
 
-    /// `None` for null.
+    /// Decodes the record's key or value. Returns `None` if it is null.
     pub(super) fn decode(&self, record: &Record, part: KeyOrValue, worker: &mut SchemaWorker) -> Option<DecodedPart> {
         self.decode_as(JsonStyle::Readable, record, part, worker)
     }
@@ -149,7 +149,7 @@ impl PartDecoder {
         Ok(DecodedPart { bytes: json.into(), format: PartFormat::Protobuf, schema: None, message, failure: None })
     }
 
-    /// With the schema that the data names, whichever decoder is chosen.
+    /// Decodes with the schema that the data references, regardless of the selected decoder.
     pub(super) fn detect(
         &self,
         style: JsonStyle,
@@ -204,7 +204,7 @@ impl PartDecoder {
     }
 }
 
-/// True if the data is still a valid Avro value without its last byte. A reader ignores the bytes behind a value.
+/// True if the data is still a valid Avro value without its last byte. A reader ignores trailing bytes after a value.
 fn has_unread_bytes(stored: &[u8], schema: &FoundSchema, worker: &mut SchemaWorker) -> bool {
     let shorter = stored.split_last().and_then(|(_, rest)| Framed::parse(rest, None).ok());
     schema.schema_type == SchemaType::Avro

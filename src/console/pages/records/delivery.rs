@@ -19,7 +19,7 @@ use ottla_records::Record;
 use ottla_records::due::due_ms;
 use ottla_web::{Operation, ResourceType};
 
-/// Records are shown without their state rather than late.
+/// After this time, records are shown without their delivery state instead of delaying the page.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// A healthy partition delivers at least once per second.
 const OVERDUE_MS: i64 = 5000;
@@ -32,7 +32,8 @@ pub(super) struct DelayTopic {
 }
 
 impl DelayTopic {
-    /// `None` for any other topic. The leaders are contacted only if the settings do not rule a delay topic out.
+    /// Loads the state of a delay topic, or returns `None` for any other topic. The leaders are not contacted if the
+    /// topic's settings show that it is not a delay topic.
     pub(super) async fn load(visit: &Visit, client: &KafkaClient) -> Option<DelayTopic> {
         let topic = &visit.parameters[0];
         let mut target = None;

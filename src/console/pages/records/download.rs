@@ -1,8 +1,9 @@
-//! Downloads: the chosen records as the lines of `ottla consume --json`, raw or decoded, or as CSV, and the bytes of
-//! one key or value.
+//! Downloads of the selected records, either in the line format of `ottla consume --json` (raw or decoded) or as CSV,
+//! and of the bytes of a single key or value.
 //!
-//! Invariant: a download has every record that it names, or it fails visibly. HTTP/1.0, which nginx speaks by
-//! default, shows a failure only by a missing part of the announced length, so the records are then read twice.
+//! Invariant: a download either contains every requested record or fails visibly. With HTTP/1.0, which nginx uses by
+//! default, a failure shows only as a body shorter than the announced length. In that case the records are read twice,
+//! first to compute the length.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,19 +25,20 @@ use ottla_tools::records::json_text::is_json;
 use ottla_tools::records::{CsvLayout, DecodedField, KeyOrValue, ShownRecord, write_decoded_line};
 
 const CHUNK: ScanLimits = ScanLimits { rows: 10_000, bytes: 1, time: Duration::ZERO };
-/// A record, its line with up to six bytes for each byte, and the spare capacity of that.
+/// Memory use as a multiple of the record size: the record, its output line with up to six bytes per input byte, and
+/// that line's spare capacity.
 const LINE_COPIES: usize = 10;
 /// A chunk ends with the line that reaches this size, because a small record can be huge when it is decoded.
 const CHUNK_BYTES: usize = 1 << 20;
-/// A download that has begun slows down rather than fail.
+/// How long a download that has already started waits for memory, so that it slows down instead of failing.
 const LATER_MEMORY_WAIT: Duration = Duration::from_secs(100);
 
-/// One partition after the other, so that the records of one fetch are held at a time.
+/// A download that reads partitions one after another, so that only one fetch's records are in memory at a time.
 struct RangeDownload {
     sieve: Arc<RecordSieve>,
     later: OffsetRanges,
     scan: Option<RecordScan<ScannedRecord>>,
-    /// Read, and not yet written.
+    /// Records that were read but not yet written.
     pending: VecDeque<ScannedRecord>,
     format: Arc<DownloadFormat>,
     has_begun: bool,
@@ -93,7 +95,7 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
     let length =
         if visit.has_chunks { None } else { Some(begin().length().await? + header.as_ref().map_or(0, Bytes::len)) };
     let mut download = begin();
-    // A refusal is to be a page, and not a download that fails.
+    // Read the first chunk now, so that a rejected request produces an error page instead of a failed download.
     let first = download.chunk().await?;
     let rest = stream::try_unfold((download, permit), |(mut download, permit)| async {
         let chunk = download.chunk().await.map_err(|failure| failure.message)?;
@@ -114,7 +116,7 @@ pub(super) async fn bytes(visit: Visit) -> PageOutcome {
     let bytes = stored_part(&content, part).cloned();
     let bytes = bytes.ok_or_else(|| PageFailure::not_found(format!("The {} of this record is null", part.name())))?;
     let name = format!("{}-{}-{}.{}", visit.parameters[0], record.partition, record.offset, part.name());
-    // The permit lasts until the browser has taken the bytes.
+    // The permit is held until the browser has received the bytes.
     let length = Some(bytes.len());
     let chunks = stream::iter([Ok(bytes)]).map(move |chunk| (chunk, &permit).0);
     Ok(PageResponse::Download { name, length, chunks: chunks.boxed() })
@@ -170,7 +172,7 @@ impl RangeDownload {
         Ok(length)
     }
 
-    /// The next lines, which may be none; `None` at the end.
+    /// Returns the next chunk of lines, which may be empty, or `None` at the end.
     async fn chunk(&mut self) -> Result<Option<Bytes>, PageFailure> {
         if self.pending.is_empty() {
             let Some(records) = self.read().await? else { return Ok(None) };
@@ -194,7 +196,7 @@ impl RangeDownload {
         Ok(Some(lines.into()))
     }
 
-    /// The next records, which may be none; `None` at the end.
+    /// Returns the next list of records, which may be empty, or `None` at the end.
     async fn read(&mut self) -> Result<Option<Vec<ScannedRecord>>, PageFailure> {
         if self.scan.as_ref().is_none_or(|scan| scan.windows.is_spent()) {
             let ranges = self.later.pop_first().map(|next| OffsetRanges::from([next]));

@@ -1,4 +1,5 @@
-//! What the produce form begins with: an example of the topic's schemas, or a stored record.
+//! The initial content of the produce form: an example generated from the topic's schemas, or a copy of a stored
+//! record.
 //!
 //! Invariant: a copy keeps the stored bytes of each key, value and header whose text was not edited.
 
@@ -24,9 +25,9 @@ const MESSAGES_OFFERED_MAX: usize = 200;
 #[derive(Default)]
 pub(super) struct RecordDraft {
     pub parts: [DraftPart; 2],
-    /// Of a copy.
+    /// The partition of the original record, if this is a copy.
     pub partition: String,
-    /// Each with its line in the form. Those that name a schema have none.
+    /// Each header with its line in the form. Headers that reference a schema have no line.
     pub headers: Vec<(Header, Option<String>)>,
     pub is_tombstone: bool,
 }
@@ -38,12 +39,12 @@ pub(super) struct DraftPart {
     pub text: String,
     pub schema: Option<Arc<FoundSchema>>,
     pub message: String,
-    /// Of a copy.
+    /// The original bytes, if this is a copy.
     pub stored: Option<Bytes>,
 }
 
 impl RecordDraft {
-    /// The record that the parameter `copy` names; `None` without that parameter.
+    /// Creates a draft from the record that the `copy` parameter identifies. Returns `None` without that parameter.
     pub(super) async fn of_copy(visit: &Visit) -> Result<Option<RecordDraft>, PageFailure> {
         let Some((partition, offset)) = visit.text("copy").split_once('.') else { return Ok(None) };
         let _turn = visit.turn_for_records().await;
@@ -78,7 +79,7 @@ impl RecordDraft {
         Ok(Some(draft.await))
     }
 
-    /// Examples of the schemas that the request selects, or else of the topic's own.
+    /// Creates a draft with examples of the schemas that the request selects, or else of the topic's own schemas.
     pub(super) async fn of_examples(visit: &Visit, subjects: &[String]) -> RecordDraft {
         let mut draft = RecordDraft::default();
         let registry = visit.registry();
@@ -126,7 +127,7 @@ impl DraftPart {
         self.schema.as_ref().map_or("", |schema| &schema.subject)
     }
 
-    /// What the empty field of a copy stands for.
+    /// The placeholder text that explains what an empty field means in a copy.
     pub(super) fn placeholder(&self) -> Option<String> {
         let stored = self.stored.as_ref().filter(|_| self.text.is_empty())?;
         Some(format!("Leave this field empty to reuse the original content ({})", byte_size(stored.len() as u64)))
@@ -142,7 +143,7 @@ impl DraftPart {
     }
 }
 
-/// The text of bytes that a browser would send back unchanged.
+/// Returns the bytes as text, if a browser would submit that text unchanged.
 fn editable(bytes: &[u8]) -> Option<&str> {
     let is_kept = |text: &&str| !text.contains(|c| is_deceptive(c) && c != '\n' && c != '\t');
     as_text(bytes).filter(|text| text.len() <= SHOWN_BYTES_MAX).filter(is_kept)

@@ -1,6 +1,8 @@
-//! Which records a search is for. A filter is data: conditions, each a part of the record and a test. Pure.
+//! The filter of a record search. A filter is data: a list of conditions, each with a part of the record and a test.
+//! Pure.
 //!
-//! Invariants: a test takes time in proportion to the bytes that it looks at. Numbers are compared digit by digit.
+//! Invariants: a test takes time proportional to the number of bytes that it examines. Numbers are compared digit by
+//! digit.
 
 use std::cell::OnceCell;
 
@@ -15,7 +17,7 @@ use ottla_tools::records::{FilterTest, KeyOrValue, TypeMismatch, field_path};
 use ottla_tools::redrive::LetterOrigin;
 
 const TEXT_BYTES_MAX: usize = 1024;
-/// The parameters of each condition: its text, its place, the name of its header or field, and its operator.
+/// The parameter names of each condition: its text, where to search, the header or field name, and its operator.
 pub(super) const CONDITIONS: [[&str; 4]; 5] = [
     ["q", "in", "name", "match"],
     ["q2", "in2", "name2", "match2"],
@@ -37,11 +39,11 @@ pub(super) const TESTS: [(&str, &str); 7] = [
     ("ge", "is at least"),
 ];
 
-/// All of it must hold.
+/// A record filter. A record matches only if it satisfies every criterion.
 #[derive(Clone, Debug)]
 pub(super) struct RecordFilter {
     conditions: Vec<FilterCondition>,
-    /// The id of the cause of a dead letter.
+    /// The ID of the cause that a dead-letter record must have.
     cause: Option<u64>,
     /// The exact bytes of the key, whichever decoder is chosen.
     pub stored_key: Option<Bytes>,
@@ -59,17 +61,18 @@ enum FilterPlace {
     Part(KeyOrValue),
     /// The value of a header with this name; of any header if it is empty.
     Header(String),
-    /// A pointer into the value.
+    /// A JSON pointer into the value.
     Field(Vec<String>),
 }
 
-/// True if the values of a row of [`CONDITIONS`] make a condition.
+/// True if the parameter values for a row of [`CONDITIONS`] specify a condition.
 pub(super) fn is_condition([text, place, name, _]: [&str; 4]) -> bool {
     !text.is_empty() || matches!(place, "header" | "json") && !name.is_empty()
 }
 
 impl RecordFilter {
-    /// The filter of the parameters in [`CONDITIONS`], and of `cause`; `None` if they ask for nothing.
+    /// Parses a filter from the parameters in [`CONDITIONS`] and from `cause`. Returns `None` if they specify no
+    /// criteria.
     pub(super) fn parse<'a>(
         given: impl Fn(&str) -> &'a str,
         now_ms: WallMillis,
@@ -90,8 +93,8 @@ impl RecordFilter {
         RecordFilter { conditions: Vec::new(), cause: None, stored_key: Some(key) }
     }
 
-    /// `part` gives a key or a value as its decoder reads it; `None` for null. It is asked once for each at most.
-    /// The error says why a condition could not be tested.
+    /// Tests whether a record matches. `part` returns the decoded key or value, or `None` for null, and is called at
+    /// most once per part and style. The error explains why a condition could not be tested.
     pub(super) fn picks(
         &self,
         headers: &[Header],
@@ -114,7 +117,7 @@ impl RecordFilter {
         Ok(true)
     }
 
-    /// What finds the place of a match in a key or a value.
+    /// The regex that locates a match within the key or value.
     pub(super) fn marker(&self, part: KeyOrValue) -> Option<&Regex> {
         self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
             (FilterPlace::Anywhere, FilterTest::Finds(pattern)) => Some(pattern),
@@ -123,7 +126,7 @@ impl RecordFilter {
         })
     }
 
-    /// The key, if only one is searched for.
+    /// The key, if the search is for one exact key.
     pub(super) fn exact_key(&self) -> Option<&str> {
         self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
             (FilterPlace::Part(KeyOrValue::Key), FilterTest::Equals(key)) => Some(key.text()),
@@ -147,7 +150,8 @@ impl FilterCondition {
         })
     }
 
-    /// A search that covers several parts of a record is expected to meet other types in most of them.
+    /// True if a type mismatch should be reported. A search that covers several parts of a record is expected to
+    /// encounter other types in most of them.
     fn reports(&self, mismatch: &TypeMismatch) -> bool {
         let is_broad = matches!(&self.place, FilterPlace::Anywhere) || self.place == FilterPlace::Header(String::new());
         !is_broad || matches!(self.test, FilterTest::Compares(..)) && !mismatch.is_text()
@@ -179,7 +183,7 @@ impl FilterCondition {
                 };
                 let readable = part(KeyOrValue::Value, JsonStyle::Readable);
                 let is_hit = |value: &str| test.holds_for_json(value, mismatch);
-                // A pointer may also follow Confluent's JSON, as /email/string and /customer/firstName do.
+                // A pointer may also follow Confluent's JSON format, as /email/string and /customer/firstName do.
                 has(readable.clone(), &is_hit)
                     || !has(readable, &|_| true) && has(part(KeyOrValue::Value, JsonStyle::Exact), &is_hit)
             }

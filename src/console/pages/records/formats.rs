@@ -1,4 +1,4 @@
-//! The decoders that a user can choose for keys and values, and those among them that need no schema. Pure.
+//! The decoders that a user can select for keys and values, and the implementation of those that need no schema. Pure.
 //!
 //! Invariant: numbers are big-endian, as Kafka's serializers write them.
 
@@ -12,12 +12,12 @@ use ottla_tools::records::KeyOrValue;
 /// How the bytes of a key or a value are interpreted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PartFormat {
-    /// With the schema that the data names; otherwise as it is stored.
+    /// Decodes with the schema that the data references, or else leaves the data as it is stored.
     Auto,
     String,
     Json,
     Schema,
-    /// As `Auto`, with a chosen message type for data that has no schema ID.
+    /// Like `Auto`, but decodes data that has no schema ID as a selected message type.
     Protobuf,
     Int,
     Long,
@@ -30,7 +30,7 @@ pub(super) enum PartFormat {
 impl PartFormat {
     /// The parameters that choose the decoders of the key and the value.
     pub(super) const PARAMETERS: [&str; 2] = ["key-decoder", "value-decoder"];
-    /// Each with its value in those parameters, and its label.
+    /// Every format, with its parameter value and its label.
     pub(super) const ALL: [(PartFormat, &str, &str); 11] = [
         (PartFormat::Auto, "", "Auto"),
         (PartFormat::String, "string", "String"),
@@ -67,7 +67,7 @@ impl PartFormat {
         matches!(self, PartFormat::String | PartFormat::Hex | PartFormat::Base64)
     }
 
-    /// The text of stored bytes. The decoders that use a schema leave them as they are.
+    /// Decodes stored bytes to text. Formats that use a schema return the bytes unchanged.
     pub(super) fn text(self, stored: &Bytes) -> Result<Bytes, String> {
         let text = match self {
             PartFormat::Auto | PartFormat::Schema | PartFormat::Protobuf => return Ok(stored.clone()),

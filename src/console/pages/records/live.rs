@@ -1,7 +1,7 @@
-//! Follows a topic: twice a second the newest records since the last look go to the top of the table.
+//! Live tail of a topic: twice a second, the newest records since the last poll are added to the top of the table.
 //!
-//! Invariants: a look sends [`LOOK`]'s rows at most, and a row that names the offsets which it has passed over. The
-//! page keeps [`ROWS_MAX`] rows.
+//! Invariants: a poll sends at most the number of rows in [`LOOK`], plus one row that reports the offsets it skipped.
+//! The page keeps [`ROWS_MAX`] rows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,20 +27,20 @@ use ottla_client::KafkaClient;
 const LOOK: ScanLimits = ScanLimits { rows: 25, bytes: 64 << 20, time: Duration::from_millis(400) };
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const ROWS_MAX: usize = 200;
-/// A page that was forgotten does not read for ever.
+/// Prevents a forgotten browser tab from reading forever.
 const FOLLOW_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
 struct LiveView {
     visit: Visit,
     client: KafkaClient,
     filter: Option<RecordFilter>,
-    /// Where each partition ended at the last look.
+    /// Each partition's end offset at the last poll.
     ends: BTreeMap<PartitionIndex, Offset>,
     /// Set if the view covers one partition, because the user chose it or the topic has too many.
     only_partition: Option<PartitionIndex>,
     shown: usize,
     skipped: u64,
-    /// What the page says of missing records.
+    /// The page's warnings about missing records.
     gaps: Markup,
     mismatch: Option<String>,
     began: Instant,
@@ -99,7 +99,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 }
 
 impl LiveView {
-    /// Waits, and looks. Returns what the page is to show of it, and whether the view goes on.
+    /// Sleeps, then polls once. Returns the page updates, and whether the live tail continues.
     async fn step(&mut self) -> (Vec<PageUpdate>, bool) {
         self.client.env().sleep(LOOK_EVERY).await;
         let mut updates = Vec::new();
@@ -129,12 +129,13 @@ impl LiveView {
             }
         }
         updates.extend((self.gaps.0 != gaps_before.0).then(|| PageUpdate::replace("gaps", self.gaps.clone())));
-        // This one goes out at every look, so that a browser which has left is noticed.
+        // This update is sent on every poll, so that a disconnected browser is detected.
         updates.push(PageUpdate::replace("progress", html! { (self.tally()) @if !goes_on { " Live tail ended." } }));
         (updates, goes_on)
     }
 
-    /// The newest records since the last look, and the scan, which knows the offsets that it has passed over.
+    /// Polls for the newest records since the last poll. Also returns the scan, which knows the offsets that it
+    /// skipped.
     async fn look(&mut self) -> Result<(RecordSelection, Vec<RecordRow>, RecordScan<RecordRow>), PageFailure> {
         let visit = &self.visit;
         let topic = &*self.visit.parameters[0];
@@ -148,11 +149,11 @@ impl LiveView {
         let mut scan = RecordScan::new(&sieve, &selection.ranges, ScanOrder::NewestFirst, LOOK.rows, make_row);
         let rows = scan.collect(LOOK).await?;
         self.ends.extend(selection.ranges.iter().map(|(partition, range)| (*partition, range.end)));
-        // A busy transactional producer has a transaction open at nearly every look.
+        // A busy transactional producer has a transaction open at nearly every poll.
         if self.shown > 0 {
             selection.unstable = 0;
         }
-        // Each look has a sieve of its own, and the warning has to outlast it.
+        // Each poll creates its own `RecordSieve`, and the warning must persist across polls.
         self.mismatch = self.mismatch.take().or_else(|| sieve.mismatch.get().cloned());
         if let Some(why) = &self.mismatch {
             _ = sieve.mismatch.set(why.clone());

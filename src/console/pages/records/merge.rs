@@ -1,8 +1,8 @@
-//! The records of several partitions as one list, by their timestamps. Pure.
+//! Merges the records of several partitions into one list, ordered by timestamp. Pure.
 //!
-//! Invariants: the records of one partition keep the order of their offsets, whatever their timestamps say. Every
-//! offset has either been given out or is in [`MergedWindows::left`], so a list that goes on from there skips and
-//! repeats nothing.
+//! Invariants: the records of one partition stay in offset order, regardless of their timestamps. Every offset has
+//! either been returned or is in [`MergedWindows::left`], so a list that resumes from there neither skips nor repeats a
+//! record.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -10,13 +10,13 @@ use std::ops::Range;
 use super::window::{ScanOrder, ScanWindow};
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 
-/// Most partitions that are fetched at once.
+/// The maximum number of partitions fetched at once.
 const ROUND_MAX: usize = 32;
 
-/// Offsets, by their partition.
+/// An offset range for each partition.
 pub(super) type OffsetRanges = BTreeMap<PartitionIndex, Range<Offset>>;
 
-/// What was made of a record.
+/// The row built from a record, with the record's offset and timestamp.
 pub(super) struct MergedRow<T> {
     pub offset: Offset,
     pub timestamp_ms: WallMillis,
@@ -34,13 +34,13 @@ struct WindowQueue<T> {
     has_failed: bool,
 }
 
-/// The number of offsets.
+/// The total number of offsets in `ranges`.
 pub(super) fn offset_count(ranges: &OffsetRanges) -> u64 {
     ranges.values().fold(0, |sum, range| sum.saturating_add(range.end.abs_diff(range.start)))
 }
 
 impl<T> MergedWindows<T> {
-    /// A list of which about `rows` are wanted.
+    /// Creates a merge that is expected to return about `rows` rows.
     pub(super) fn new(ranges: &OffsetRanges, order: ScanOrder, rows: usize) -> MergedWindows<T> {
         let keep = (rows.saturating_mul(2) / ranges.len().max(1)).max(2).min(rows);
         let queues = ranges.iter().map(|(partition, range)| {
@@ -50,17 +50,17 @@ impl<T> MergedWindows<T> {
         MergedWindows { order, queues: queues.collect() }
     }
 
-    /// The next row, unless a partition that is still to be read may have one that comes before it.
+    /// Returns the next row, unless a partition that has yet to be read may have a row that precedes it.
     pub(super) fn pop(&mut self) -> Option<T> {
         self.pop_of(self.first(|queue| !queue.rows.is_empty() || queue.is_open())?)
     }
 
-    /// The first of the rows that were read.
+    /// Returns the first of the rows read so far.
     pub(super) fn pop_any(&mut self) -> Option<T> {
         self.pop_of(self.first(|queue| !queue.rows.is_empty())?)
     }
 
-    /// The windows that must be moved before [`MergedWindows::pop`] has a row; none at the end.
+    /// The windows that must be advanced before [`MergedWindows::pop`] can return a row. Empty at the end.
     pub(super) fn wanted(&self) -> Vec<ScanWindow> {
         let is_hungry = |queue: &WindowQueue<T>| queue.rows.is_empty() && queue.is_open();
         let unknown = self.queues.values().filter(|queue| is_hungry(queue) && queue.window.reached_ms.is_none());
@@ -71,22 +71,22 @@ impl<T> MergedWindows<T> {
         wanted
     }
 
-    /// Takes a window that has moved, and the rows that it has passed.
+    /// Stores an advanced window together with the rows that it read.
     pub(super) fn put(&mut self, window: ScanWindow, rows: Vec<MergedRow<T>>) {
         self.queues.insert(window.partition, WindowQueue { window, rows: rows.into(), has_failed: false });
     }
 
-    /// Reads no more of a partition. Its offsets stay among those that are left.
+    /// Stops reading a partition. Its offsets stay among the remaining offsets.
     pub(super) fn give_up(&mut self, partition: PartitionIndex) {
         self.queues.entry(partition).and_modify(|queue| queue.has_failed = true);
     }
 
-    /// True if nothing more can be given out.
+    /// True if no more rows can be returned.
     pub(super) fn is_spent(&self) -> bool {
         self.queues.values().all(|queue| queue.rows.is_empty() && !queue.is_open())
     }
 
-    /// The offsets that were not given out.
+    /// The offsets that have not been returned yet.
     pub(super) fn left(&self) -> OffsetRanges {
         let left = self.queues.iter().map(|(partition, WindowQueue { window, rows, .. })| {
             let range = match (rows.front(), self.order) {
@@ -99,7 +99,7 @@ impl<T> MergedWindows<T> {
         left.collect()
     }
 
-    /// The bytes of the records that were looked at.
+    /// The total size of the scanned records, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.queues.values().map(|queue| queue.window.bytes as u64).sum()
     }
@@ -108,7 +108,7 @@ impl<T> MergedWindows<T> {
         Some(self.queues.get_mut(&partition)?.rows.pop_front()?.row)
     }
 
-    /// The partition whose next record comes first. One of which nothing is known comes before all others.
+    /// The partition whose next record comes first. A partition with no known timestamp sorts before all others.
     fn first(&self, among: impl Fn(&WindowQueue<T>) -> bool) -> Option<PartitionIndex> {
         let rank = |(partition, queue): &(&PartitionIndex, &WindowQueue<T>)| {
             let next_ms = queue.rows.front().map(|next| next.timestamp_ms).or(queue.window.reached_ms);

@@ -1,4 +1,4 @@
-//! The pages of records.
+//! The pages that browse, search, download and produce records.
 //!
 //! ```text
 //!  browse  search  live  download  record  produce    the pages
@@ -9,7 +9,7 @@
 //!  merge   window   formats   columns                 pure: merging, scanning a partition, decoders, fields
 //! ```
 //!
-//! Invariant: the pages show what a consumer with `read_committed` gets.
+//! Invariant: the pages show what a consumer with `read_committed` receives.
 
 mod browse;
 mod columns;

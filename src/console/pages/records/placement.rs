@@ -1,7 +1,7 @@
-//! The partitions for a record with a key, if the user has selected none.
+//! Chooses the partitions for a keyed record when the user has not selected one.
 //!
-//! Clients hash keys differently, and adding partitions moves the hashes, so the topic is searched for the key.
-//! Invariant: if the search was incomplete or impossible, the user is told.
+//! Clients hash keys differently, and adding partitions changes the mapping, so the topic is searched for the key.
+//! Invariant: the user is notified if the search was incomplete or impossible.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,19 +20,19 @@ use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_tools::records::Partitioner;
 use ottla_web::{Operation, ResourceType};
 
-/// A tombstone that misses its key deletes nothing, so its search may take longer.
+/// A tombstone in the wrong partition deletes nothing, so its search is allowed more time.
 const TOMBSTONE_SEARCH_TIME: Duration = Duration::from_secs(15);
 const SEARCH_TIME: Duration = Duration::from_secs(3);
-/// One fetch.
+/// Limits a scan step to one fetch.
 const STEP: ScanLimits = ScanLimits { rows: 1, bytes: 1, time: Duration::ZERO };
 const SAMPLE: ScanLimits = ScanLimits { rows: 100, bytes: 32 << 20, time: Duration::from_secs(1) };
 const SAMPLED_KEY_BYTES_MAX: usize = 4096;
-/// The times with which ListOffsets requests the start and the end of a log.
+/// The special ListOffsets timestamps that request the start and the end of a log.
 const LOG_ENDS: [i64; 2] = [-2, -1];
 
-/// Where a record goes.
+/// The partitions to which a record is produced.
 pub(super) struct KeyPlacement {
-    /// Not empty. Only a tombstone has several.
+    /// Never empty. Only a tombstone can have more than one.
     pub partitions: Vec<PartitionIndex>,
     /// A sentence about how they were chosen; empty if there is nothing to add.
     pub note: String,
@@ -41,7 +41,7 @@ pub(super) struct KeyPlacement {
 /// What a search for a key has found.
 #[derive(Default)]
 struct KeySearch {
-    /// The partitions in which the newest record of the key has a value, with its timestamp.
+    /// The partitions in which the key's newest record has a value, each with that record's timestamp.
     holders: BTreeMap<PartitionIndex, WallMillis>,
     /// The partitions that may hold the key in records that were not read.
     unfinished: BTreeSet<PartitionIndex>,
@@ -109,8 +109,8 @@ impl KeySearch {
         ranges
     }
 
-    /// Reads the partitions backwards and in turn, each up to the newest record of the key. As in `ottla get`, a value
-    /// ends the search once the `sufficient` partitions are done.
+    /// Reads the partitions backwards, round-robin, each until it finds the key's newest record. As in `ottla get`,
+    /// finding a value ends the search once the `sufficient` partitions are done.
     async fn run(
         &mut self,
         visit: &Visit,
@@ -150,7 +150,7 @@ impl KeySearch {
     }
 }
 
-/// The partitioner that has placed the newest keys of a topic, or else Java's.
+/// Detects the partitioner that placed the topic's newest keys, falling back to the Java client's.
 async fn partitioner_of(
     sieve: &Arc<RecordSieve>,
     ranges: &OffsetRanges,

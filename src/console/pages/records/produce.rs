@@ -1,6 +1,6 @@
-//! The form that produces one record, as text or serialized with the schema of a subject.
+//! The form that produces one record, as plain text or serialized with a subject's schema.
 //!
-//! Invariant: a browser ends the lines of a text area with CRLF, and a record gets LF.
+//! Invariant: the CRLF line endings that browsers submit for a text area are converted to LF in the record.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const EXAMPLES_OFFERED_MAX: usize = 12;
 
 /// The records that a form has written.
 struct ProducedRecords {
-    /// Several for the tombstone of a key that is in several partitions.
+    /// Has several entries for a tombstone whose key is in several partitions.
     positions: Vec<(PartitionIndex, Offset)>,
     note: String,
 }
@@ -78,7 +78,8 @@ fn position_list(positions: &[(PartitionIndex, Offset)]) -> String {
     }
 }
 
-/// The producer tells a refusal only in words, so the status of the page is found here. The broker still decides.
+/// Checks Write permission up front to determine the page's HTTP status, because the producer reports a denial only as
+/// text. The broker still authorizes the request.
 fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
     let topic = &*visit.parameters[0];
     match visit.caller.may(Operation::Write, ResourceType::Topic, topic) {
@@ -163,7 +164,7 @@ fn is_unedited(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> bool {
         && (message.is_empty() || message == original.message)
 }
 
-/// A copy keeps its schema version. Any other record gets the latest one.
+/// Encodes the submitted key or value. A copy keeps its schema version, and any other record uses the latest one.
 async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Result<Bytes, PageFailure> {
     let text = typed(visit, part.name());
     let [subject, message] = selected(visit, part);
@@ -201,7 +202,7 @@ async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Resul
     encoded.await.map(Bytes::from).map_err(|why| PageFailure::invalid(format!("{named}: {:.1000}", why.0)))
 }
 
-/// Lines such as `name: value`. A line of the `copy` that was not edited stands for its stored header.
+/// Parses headers from lines of the form `name: value`. An unedited line from `copy` maps back to its stored header.
 fn parse_headers(text: &str, copy: &RecordDraft) -> Result<Vec<Header>, String> {
     if text == copy.header_lines() {
         return Ok(copy.headers.iter().map(|(header, _)| header.clone()).collect());
@@ -307,7 +308,7 @@ fn schema_fields(
     }
 }
 
-/// Links that begin the form again with an example of another message type.
+/// Links that reload the form with an example of another message type.
 fn example_links(visit: &Visit, value: &DraftPart, messages: &[String]) -> Markup {
     let link = records_link(visit, &visit.parameters[0], &["new"]).with("value-subject", value.subject());
     html! {

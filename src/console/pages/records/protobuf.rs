@@ -16,7 +16,7 @@ use ottla_web::{Operation, ResourceType};
 const FILE_BYTES_MAX: usize = 512 << 10;
 const SUGGESTIONS_MAX: usize = 500;
 
-/// The fields for one part. The style sheet shows them while its decoder is Protobuf.
+/// The form fields for the key or the value. The style sheet shows them only while its decoder is Protobuf.
 pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
     let [schema, message] = PARAMETERS[part as usize];
     let is_selected = visit.text(PartFormat::PARAMETERS[part as usize]) == PartFormat::Protobuf.parameter();
@@ -66,7 +66,7 @@ pub(super) async fn upload(visit: Visit) -> PageOutcome {
     PageResponse::done(list, format!("{}s are decoded as message type {}", part.label(), decoder.message))
 }
 
-/// Only those who can read records may take memory for a file.
+/// Checks for Read permission: only users who can read the records may use memory for an uploaded file.
 async fn check_access(visit: &Visit) -> Result<(), PageFailure> {
     let topic = &*visit.parameters[0];
     partition_count(&visit.client(), topic).await?;

@@ -1,4 +1,4 @@
-//! The page of one record. That of a dead letter shows the original beside it.
+//! The page for one record. For a dead-letter record, it also shows the original record alongside.
 //!
 //! The script also loads this page, with `inline=true`, to expand a row of a list.
 
@@ -29,10 +29,10 @@ use ottla_web::{Operation, ResourceType};
 
 const ONE: ScanLimits = ScanLimits { rows: 1, bytes: 256 << 20, time: Duration::from_secs(5) };
 const HEADERS_SHOWN_MAX: usize = 100;
-/// Room for a stack trace.
+/// Large enough for a stack trace.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// A record that was read whole, its content, and the topic that it lies in.
+/// A fully read record, its content, and the `RecordSieve` of its topic.
 type WholeRecord = (ScannedRecord, Record, Arc<RecordSieve>);
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
@@ -77,7 +77,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         .show()
 }
 
-/// The offsets of the records before and after one in its partition.
+/// The offsets of the previous and the next record in the same partition.
 async fn neighbours(
     visit: &Visit,
     sieve: &Arc<RecordSieve>,
@@ -91,7 +91,7 @@ async fn neighbours(
     Ok([older, newer].map(|found| Some(found.ok()??.offset)))
 }
 
-/// A record of this request's topic.
+/// Reads a record from the topic of this request.
 pub(super) async fn requested_record(visit: &Visit, partition: &str, offset: &str) -> Result<WholeRecord, PageFailure> {
     let place = partition.parse().ok().zip(offset.parse().ok());
     let (partition, offset) = place.ok_or_else(|| PageFailure::not_found("Invalid partition or offset in the URL"))?;
@@ -120,12 +120,12 @@ async fn read(
     let found = first_of(&sieve, partition, offset..offset + 1, ScanOrder::OldestFirst).await?;
     let mut record = found.ok_or_else(|| missing("it is a transaction marker, was aborted, or was compacted"))?;
     let content = record.content.take().ok_or_else(|| too_large("This record", &sieve))?;
-    // The record stays in memory for as long as the sieve that is returned with it.
+    // The record's memory stays reserved for the lifetime of the `RecordSieve` that is returned with it.
     _ = sieve.record_room.set(sieve.memory.reserve(content.held_bytes()).await?);
     Ok((record, content, sieve))
 }
 
-/// The error for a record that a scan has named and not read.
+/// The error for a record that a scan found but did not read because it is too large.
 pub(super) fn too_large(record: &str, sieve: &RecordSieve) -> PageFailure {
     let most = byte_size(sieve.record_bytes_max as u64);
     let why =
@@ -206,7 +206,7 @@ fn body(
     }
 }
 
-/// The cards of key, value and headers, with a word before their titles.
+/// The cards for the key, value and headers, with `prefix` before each title.
 fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWorker) -> Markup {
     let (record, content, sieve) = found;
     let title =

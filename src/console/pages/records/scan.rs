@@ -1,7 +1,8 @@
-//! Reads records of a topic as the caller, in one order, for as long as it is asked to.
+//! Reads a topic's records on demand, as the caller and in a given order.
 //!
-//! Invariants: batches are decompressed, decoded and matched on the registry's threads, which yield to the broker's
-//! own. All scans that may last take turns on one of them. A scan has no task, so it ends when it is dropped.
+//! Invariants: batches are decompressed, decoded and matched on the registry's threads, which yield to the broker's own
+//! threads. All potentially long scans take turns on one of those threads. A scan has no task of its own, so it stops
+//! when it is dropped.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -22,25 +23,25 @@ use ottla_client::{FetchedBatches, KafkaClient};
 use ottla_registry::{SchemaRegistry, SchemaWorker};
 use ottla_web::HttpMemory;
 
-/// A filter that needs longer for the records of one fetch is given up.
+/// A filter that takes longer than this on the records of one fetch is aborted.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
-/// A leader that is short of memory answers without records. It is asked again so often, with this pause.
+/// A leader that is low on memory responds without records. These are the number of retries and the pause between them.
 const STALLS_MAX: u32 = 40;
 const STALL_PAUSE: Duration = Duration::from_millis(50);
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
-/// More rows than this are a download.
+/// A scan for more rows than this is treated as a download.
 const PAGE_ROWS_MAX: usize = 1000;
 
-/// Makes a row of a record that is picked.
+/// Builds a row from a matching record.
 pub(super) type RowMaker<T> = fn(ScannedRecord, &RecordSieve, &mut SchemaWorker) -> T;
 
-/// What is read, and which of its records are picked.
+/// Specifies which topic a scan reads and which of its records match.
 pub(super) struct RecordSieve {
     pub topic: String,
     pub decoder: PartDecoder,
     pub filter: Option<RecordFilter>,
     pub columns: FieldColumns,
-    /// The first record that the filter has seen as bytes because it could not be decoded.
+    /// Describes the first record that the filter searched as raw bytes because it could not be decoded.
     pub undecoded: OnceLock<String>,
     /// Why the filter could not test a record, for the first such record.
     pub mismatch: OnceLock<String>,
@@ -50,7 +51,7 @@ pub(super) struct RecordSieve {
     pub delay_topic: OnceLock<DelayTopic>,
     pub record_bytes_max: usize,
     pub memory: HttpMemory,
-    /// For the one record of a page that holds it whole.
+    /// The memory reservation of a page that holds one whole record.
     pub record_room: OnceLock<FairPermit>,
     pub registry: SchemaRegistry,
     client: KafkaClient,
@@ -59,9 +60,9 @@ pub(super) struct RecordSieve {
 pub(super) struct RecordScan<T> {
     pub sieve: Arc<RecordSieve>,
     pub windows: MergedWindows<T>,
-    /// Why partitions were given up.
+    /// The reasons that partitions were abandoned.
     pub failures: Vec<String>,
-    /// Offsets that were deleted before the scan got to them.
+    /// The number of offsets that were deleted before the scan reached them.
     pub deleted: u64,
     /// How long a step waits for memory.
     pub memory_wait: Duration,
@@ -72,7 +73,7 @@ pub(super) struct RecordScan<T> {
     stalls: u32,
 }
 
-/// Where a step of a scan ends at the latest.
+/// The limits that end one step of a scan.
 #[derive(Clone, Copy)]
 pub(super) struct ScanLimits {
     pub rows: usize,
@@ -80,13 +81,13 @@ pub(super) struct ScanLimits {
     pub time: Duration,
 }
 
-/// The filter of a request.
+/// Parses the record filter from a request.
 pub(super) fn filter_of(visit: &Visit) -> Result<Option<RecordFilter>, PageFailure> {
     RecordFilter::parse(|name| visit.text(name), visit.now_ms()).map_err(PageFailure::invalid)
 }
 
 impl RecordSieve {
-    /// Made after the offsets are chosen, it knows the schemas of all their records.
+    /// Call this after the offsets are selected, so that it knows the schemas of all their records.
     pub(super) async fn new(
         visit: &Visit,
         client: &KafkaClient,
@@ -117,7 +118,7 @@ impl RecordSieve {
         }))
     }
 
-    /// As [`RecordSieve::new`], for a list of this request's topic.
+    /// Like [`RecordSieve::new`], but for a record list of this request's topic.
     pub(super) async fn for_list(
         visit: &Visit,
         client: &KafkaClient,
@@ -130,7 +131,8 @@ impl RecordSieve {
         Ok(sieve)
     }
 
-    /// A record that is too large to be read is picked, so that no search misses it in silence.
+    /// True if the record matches. A record that is too large to read always matches, so that no search silently misses
+    /// it.
     fn picks(&self, record: &ScannedRecord, worker: &mut SchemaWorker) -> bool {
         let (Some(filter), Some(content)) = (&self.filter, &record.content) else { return true };
         if filter.stored_key.is_some() {
@@ -156,7 +158,7 @@ impl RecordSieve {
 }
 
 impl<T: Send + 'static> RecordScan<T> {
-    /// A scan of which about `rows` are wanted.
+    /// Creates a scan that is expected to return about `rows` rows.
     pub(super) fn new(
         sieve: &Arc<RecordSieve>,
         ranges: &OffsetRanges,
@@ -182,14 +184,15 @@ impl<T: Send + 'static> RecordScan<T> {
         }
     }
 
-    /// The next rows. At a limit of bytes or time it ends with all that it has read, even if others might come first.
+    /// Returns the next rows. On reaching the byte or time limit, it includes all rows read so far, even if unread
+    /// records might precede them.
     pub(super) async fn collect(&mut self, limits: ScanLimits) -> Result<Vec<T>, PageFailure> {
         let mut rows = self.advance(limits).await?;
         rows.extend(self.flush(limits.rows - rows.len()));
         Ok(rows)
     }
 
-    /// The next rows whose place in the order is certain. Whatever the limits, it reads something.
+    /// Returns the next rows whose position in the order is certain. Always makes progress, regardless of the limits.
     pub(super) async fn advance(&mut self, limits: ScanLimits) -> Result<Vec<T>, PageFailure> {
         let began = self.sieve.env().now();
         let had_bytes = self.windows.bytes();
@@ -206,17 +209,17 @@ impl<T: Send + 'static> RecordScan<T> {
         }
     }
 
-    /// The rows that were read and not given out, up to a number.
+    /// Returns up to `rows_max` rows that were read but not yet returned.
     pub(super) fn flush(&mut self, rows_max: usize) -> Vec<T> {
         std::iter::from_fn(|| self.windows.pop_any()).take(rows_max).collect()
     }
 
-    /// The number of offsets that were not given out.
+    /// The number of offsets that have not been returned yet.
     pub(super) fn left(&self) -> u64 {
         offset_count(&self.windows.left())
     }
 
-    /// One fetch of each partition that the order waits for.
+    /// Fetches once from each partition that the merge is waiting for.
     async fn round(&mut self) -> Result<(), PageFailure> {
         let sieve = Arc::clone(&self.sieve);
         let wanted = self.windows.wanted();

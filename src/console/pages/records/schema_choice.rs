@@ -5,8 +5,8 @@ use ottla_registry::WantedSchema;
 use ottla_schemas::SchemaError;
 use ottla_tools::records::{BareProtoDecoder, KeyOrValue};
 
-/// For the key and the value, the parameters with the schema and with the message type. A schema is a subject, or
-/// [`FILE_PREFIX`] and the ID of an upload.
+/// The names of the schema and message type parameters, for the key and for the value. A schema is either a subject, or
+/// [`FILE_PREFIX`] followed by the ID of an upload.
 pub(super) const PARAMETERS: [[&str; 2]; 2] = [["key-schema", "key-type"], ["value-schema", "value-type"]];
 pub(super) const FILE_PREFIX: &str = "file:";
 

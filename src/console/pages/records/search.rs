@@ -1,8 +1,9 @@
-//! A search. The page comes with the matches of a first short step; the script has the rest sent as updates, and
-//! without it a link leads to the next step.
+//! Record search. The page initially contains the matches from a short first step. The script then requests the rest as
+//! a stream of updates; without JavaScript, a link leads to the next step.
 //!
-//! Invariants: the link "Continue" names exactly the offsets that have not been searched, so a search ends where the
-//! topic ended when it began. A run ends at the limits of [`RUN`], or when the browser leaves.
+//! Invariants: the "Continue" link specifies exactly the offsets that have not been searched, so a search stops at the
+//! end offsets that the topic had when the search began. A run stops at the limits of [`RUN`], or when the browser
+//! disconnects.
 
 use std::time::Duration;
 
@@ -31,14 +32,14 @@ struct RecordSearch {
     visit: Visit,
     selection: RecordSelection,
     scan: RecordScan<RecordRow>,
-    /// Matches, offsets and bytes of the steps before this request.
+    /// The match, offset and byte counts of the steps before this request.
     before: [u64; 3],
     found: usize,
     began: Instant,
     _permit: FairPermit,
 }
 
-/// The card of a search in a topic with `count` partitions.
+/// Runs the first step of a search in a topic with `count` partitions, and renders its card.
 pub(super) async fn first_step(visit: &Visit, count: usize, filter: RecordFilter) -> Result<Markup, PageFailure> {
     let advice = key_advice(visit, count, &filter);
     let mut search = RecordSearch::begin(visit, count, filter).await?;
@@ -65,7 +66,7 @@ pub(super) async fn first_step(visit: &Visit, count: usize, filter: RecordFilter
     })
 }
 
-/// The rest of a search, for the script.
+/// Streams the rest of a search to the script.
 pub(super) async fn updates(visit: Visit, count: usize, filter: RecordFilter) -> PageOutcome {
     let search = RecordSearch::begin(&visit, count, filter).await?;
     let steps = stream::unfold(Some(Box::new(search)), |search| async {
@@ -76,7 +77,8 @@ pub(super) async fn updates(visit: Visit, count: usize, filter: RecordFilter) ->
     Ok(PageResponse::Updates(steps.flatten().boxed()))
 }
 
-/// A key lies in one partition as a rule, but nothing says which hash its producer has used.
+/// Suggests partitions to search for an exact key. A key is normally in one partition, but the hash that its producer
+/// used is unknown.
 fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
     // With a decoder, the text is not the bytes that were hashed.
     let is_plain = matches!(visit.text(PartFormat::PARAMETERS[0]), "" | "string");
@@ -106,7 +108,7 @@ impl RecordSearch {
         Ok(RecordSearch { visit: visit.clone(), selection, scan, before, found: 0, began: client.env().now(), _permit })
     }
 
-    /// Searches for a moment. Returns what the page is to show of it, and whether the run goes on.
+    /// Runs one short step of the search. Returns the page updates, and whether the run continues.
     async fn step(&mut self) -> (Vec<PageUpdate>, bool) {
         let room = RUN.rows - self.found;
         let bytes = RUN.bytes - self.scan.windows.bytes();
@@ -128,7 +130,7 @@ impl RecordSearch {
         (updates, !is_over && self.found < RUN.rows && !self.scan.windows.is_spent())
     }
 
-    /// Matches, offsets and bytes since the search began.
+    /// The match, offset and byte counts since the search began.
     fn tally(&self) -> [u64; 3] {
         let searched = offset_count(&self.selection.ranges).saturating_sub(self.scan.left() + self.scan.deleted);
         let now = [self.found as u64, searched, self.scan.windows.bytes()];

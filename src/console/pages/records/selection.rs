@@ -1,7 +1,7 @@
-//! The offsets that a request means, and the links that lead to others.
+//! The offsets that a request selects, and links to other offsets.
 //!
-//! A person chooses with `partition`, `from` and `until`. A link goes on with `after` and `before`: the first offset
-//! and the end of each partition, with dots between them.
+//! The user selects records with `partition`, `from` and `until`. A link continues from there with `after` and
+//! `before`, which are dot-separated lists of each partition's first offset and end offset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,41 +18,41 @@ use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_tools::records::LogPosition;
 
-/// Most partitions that are shown together: each needs a fetch, and a place in every link.
+/// The maximum number of partitions shown together. Each one needs a fetch and an entry in every link.
 pub(super) const MERGED_MAX: usize = 1000;
-/// The parameters that say which records are meant, besides the conditions.
+/// The parameters that select records, in addition to the search conditions.
 const CHOICES: [&str; 5] = ["partition", "cause", "from", "until", "order"];
 /// The parameters that say how records are shown.
 const DISPLAY: [&str; 4] = [PartFormat::PARAMETERS[0], PartFormat::PARAMETERS[1], "zone", "columns"];
-/// The times with which ListOffsets asks for the ends of a log.
+/// The special ListOffsets timestamps that request the start and the end of a log.
 const START: i64 = -2;
 const END: i64 = -1;
 
-/// Some offsets of a topic, none of them beyond what was committed when they were chosen.
+/// A selection of a topic's offsets, limited to those that were committed when it was made.
 #[derive(Default)]
 pub(super) struct RecordSelection {
-    /// The partition that the places in a link begin with.
+    /// The partition that the first entry of a link's offset list refers to.
     pub first: PartitionIndex,
-    /// All that the partitions hold.
+    /// All offsets that the partitions hold.
     pub stored: OffsetRanges,
-    /// What the person has chosen.
+    /// The offsets that the user selected.
     pub chosen: OffsetRanges,
-    /// What is to be read now.
+    /// The offsets to read now.
     pub ranges: OffsetRanges,
-    /// Offsets behind an open transaction.
+    /// The number of offsets blocked by an open transaction.
     pub unstable: u64,
     /// Why partitions are missing.
     pub failures: Vec<String>,
 }
 
-/// The number of partitions of a topic that exists.
+/// Returns the topic's partition count, or an error if the topic does not exist.
 pub(in crate::pages) async fn partition_count(client: &KafkaClient, topic: &str) -> Result<usize, PageFailure> {
     let found = client.describe_topics(Some(&[topic]), false).await?;
     let count = found.first().map(|topic| topic.partitions.len());
     count.ok_or_else(|| PageFailure::not_found(format!("Topic {topic} not found")))
 }
 
-/// The order that a request asks for: the oldest come first if it says where to begin.
+/// The requested sort order. It defaults to oldest first if the request specifies a start position.
 pub(super) fn order_of(visit: &Visit) -> ScanOrder {
     match (visit.text("order"), visit.text("from")) {
         ("newest", _) | ("", "") => ScanOrder::NewestFirst,
@@ -60,7 +60,7 @@ pub(super) fn order_of(visit: &Visit) -> ScanOrder {
     }
 }
 
-/// A page below the records of a topic. In this request's topic, it shows records as this page does.
+/// A link to a page under a topic's Records tab. For this request's topic, it keeps the current display settings.
 pub(super) fn records_link(visit: &Visit, topic: &str, below: &[&str]) -> Link {
     let link = visit.link(&[&["topics", topic, "records"][..], below].concat());
     let kept = DISPLAY
@@ -74,14 +74,14 @@ pub(super) fn record_link(visit: &Visit, topic: &str, partition: PartitionIndex,
     records_link(visit, topic, &[&partition.to_string(), &offset.to_string()])
 }
 
-/// A page below the records of this request's topic, with what the person has chosen.
+/// A link to a page under the Records tab of this request's topic, keeping the user's selection.
 pub(super) fn chosen_link(visit: &Visit, below: &[&str]) -> Link {
     let link = records_link(visit, &visit.parameters[0], below);
     CONDITIONS.into_iter().flatten().chain(CHOICES).fold(link, |link, name| link.with(name, visit.text(name)))
 }
 
 impl RecordSelection {
-    /// Asks the leaders of a topic with `count` partitions.
+    /// Resolves the request's selection by querying the leaders of a topic with `count` partitions.
     pub(super) async fn of(visit: &Visit, client: &KafkaClient, count: usize) -> Result<RecordSelection, PageFailure> {
         let topic = &*visit.parameters[0];
         let partitions = partitions_of(visit, count)?;
@@ -100,7 +100,8 @@ impl RecordSelection {
             let times = names.iter().map(|name| (name.clone(), time)).collect();
             async move { client.offsets_at(&times, visible).await }
         };
-        // Asked first, so that it exceeds the stable offset only if a transaction is open, however fast records arrive.
+        // Query the high watermarks first, so that they exceed the last stable offset only if a transaction is open,
+        // however fast records arrive.
         let high_watermarks = ask((END, Visible::Everything)).await;
         let mut responses = join_all(questions.into_iter().map(ask)).await;
         responses.insert(2, high_watermarks);
@@ -133,7 +134,7 @@ impl RecordSelection {
         Ok(selection)
     }
 
-    /// The value of `after` or `before` that has one end of each range.
+    /// Formats one end of each range as the value of `after` or `before`.
     pub(super) fn places(&self, ranges: &OffsetRanges, end: impl Fn(&Range<Offset>) -> Offset) -> String {
         let last = ranges.keys().next_back().copied().unwrap_or(self.first);
         let place = |partition| ranges.get(&partition).map(|range| end(range).to_string()).unwrap_or_default();
@@ -148,7 +149,7 @@ impl RecordSelection {
     }
 }
 
-/// The part of a range that lies in another; if there is none, an empty one at the nearest place.
+/// Intersects `range` with `bounds`. If they do not overlap, returns an empty range at the nearest bound.
 pub(super) fn within(range: Range<Offset>, bounds: &Range<Offset>) -> Range<Offset> {
     let start = range.start.min(bounds.end).max(bounds.start);
     start..range.end.min(bounds.end).max(start)

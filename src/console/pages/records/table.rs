@@ -1,4 +1,4 @@
-//! What the lists of records share: their table and rows, and what they say of missing records.
+//! Code shared by the record lists: the table, its rows, and the notices about missing records.
 
 use std::sync::atomic::Ordering;
 
@@ -21,7 +21,7 @@ use ottla_registry::SchemaWorker;
 use ottla_tools::records::json_text::unquoted;
 use ottla_tools::records::{KeyOrValue, is_binary};
 
-/// Of a key and of a value in a row.
+/// The excerpt sizes of a key and of a value in a row.
 const EXCERPT_BYTES: [usize; 2] = [80, 300];
 const FIELD_EXCERPT_BYTES: usize = 100;
 const FAILURES_SHOWN_MAX: usize = 5;
@@ -31,7 +31,7 @@ pub(super) struct RecordRow {
     partition: PartitionIndex,
     offset: Offset,
     timestamp_ms: WallMillis,
-    /// In a delay topic, whether it is still waiting.
+    /// For a delay topic, the record's delivery state.
     delivery: Option<Markup>,
     key: Markup,
     value: ValueCells,
@@ -72,7 +72,7 @@ pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut 
     };
     let value = match sieve.decoder.decode(&content, KeyOrValue::Value, worker) {
         Some(decoded) => {
-            // No field has the number 0, so a Protobuf message begins with 8 or more.
+            // Field number 0 is invalid, so the first byte of a Protobuf message is at least 8.
             let may_be_protobuf = || decoded.bytes.first().is_some_and(|tag| *tag >= 8) && is_binary(&decoded.bytes);
             if decoded.format == PartFormat::Auto && decoded.failure.is_none() && may_be_protobuf() {
                 sieve.has_binary_value.store(true, Ordering::Relaxed);
@@ -94,7 +94,7 @@ fn field_cell(json: &str, marker: Option<&Regex>) -> FieldCell {
     FieldCell { shown: html! { bdi.clip.mono.muted[json == "null"] dir="ltr" { (text) } }, is_number }
 }
 
-/// A table whose body has the id `rows`. One that follows a topic has `rows_max`, and only one order.
+/// A table of records whose body has the ID `rows`. A live tail sets `rows_max` and has a fixed sort order.
 pub(super) fn record_table(
     visit: &Visit,
     columns: &FieldColumns,
@@ -172,7 +172,7 @@ pub(super) fn table_width(columns: &FieldColumns) -> usize {
     5 + columns.names().len().max(1)
 }
 
-/// The notices above a list: which records it lacks and why, and what is needed to understand the others.
+/// The notices above a list: which records are missing and why, and what is needed to understand the others.
 pub(super) fn gaps(visit: &Visit, selection: &RecordSelection, scan: &RecordScan<RecordRow>) -> Markup {
     let failures: Vec<_> = selection.failures.iter().chain(&scan.failures).collect();
     html! {

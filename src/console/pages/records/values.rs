@@ -1,7 +1,8 @@
-//! How keys, values and headers look: cut to one line in a list, and whole on the page of a record. Pure.
+//! Renders keys, values and headers: truncated to one line in a list, and in full on a record's page. Pure.
 //!
-//! Invariants: what is not text is hex. A character that cannot be seen, or that turns text around, is an escape.
-//! Except with the String decoder, JSON shows its other escapes as the characters that they stand for.
+//! Invariants: data that is not text is shown as hex. Invisible characters and those that change the text direction are
+//! escaped. Other escape sequences in JSON are shown as the characters that they represent, except with the String
+//! decoder.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -15,22 +16,22 @@ use ottla_base::phrases::{byte_size, printable};
 use ottla_base::timestamps::timestamp_text;
 use ottla_tools::records::json_text::{JsonPiece, indent, indented, is_json, readable};
 
-/// Most bytes that a page shows of a text, and of anything else.
+/// The maximum number of bytes that a page shows of text, and of binary data.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const HEX_BYTES_MAX: usize = 16 << 10;
-/// Longer JSON has no colours, which would take an element for each token.
+/// Longer JSON is not syntax-highlighted, because highlighting needs an element for each token.
 const COLOURED_BYTES_MAX: usize = 32 << 10;
-/// What stands before a match that lies far inside a text.
+/// The amount of context shown before a match that is far into a text.
 const LEAD_BYTES: usize = 24;
 
-/// The text that bytes are, unless they are more likely something else, such as a number in four bytes.
+/// Returns the bytes as text, unless they are more likely binary, such as a four-byte number.
 pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
     let front = &bytes[..bytes.len().min(256)];
     let odd = front.iter().filter(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()).count();
     str::from_utf8(bytes).ok().filter(|_| odd * 4 <= front.len() && !front.contains(&0))
 }
 
-/// As `printable`, but line feeds and tabs stay.
+/// Like `printable`, but keeps line feeds and tabs.
 pub(in crate::pages) fn printable_lines(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for piece in text.split_inclusive(['\n', '\t']) {
@@ -40,7 +41,8 @@ pub(in crate::pages) fn printable_lines(text: &str) -> String {
     shown
 }
 
-/// `2026-02-05 19:14:42.000`, in UTC. The script converts it if the URL asks for local time.
+/// Formats a timestamp in UTC, such as `2026-02-05 19:14:42.000`. The script converts it if the URL requests local
+/// time.
 pub(super) fn clock(ms: WallMillis) -> Markup {
     if !(0..=253_402_300_799_999).contains(&ms) {
         return html! { span.muted { @if ms == -1 { "none" } @else { (ms) } } };
@@ -54,12 +56,12 @@ pub(super) fn clock(ms: WallMillis) -> Markup {
     }
 }
 
-/// About `bytes_max` bytes on one line: the first, or those around the first match of `marker`.
+/// A one-line excerpt of about `bytes_max` bytes, from the start or from around the first match of `marker`.
 pub(super) fn excerpt(bytes: &[u8], bytes_max: usize, marker: Option<&Regex>) -> Markup {
     excerpt_as(PartFormat::Auto, bytes, bytes_max, marker)
 }
 
-/// As [`excerpt`], for what a decoder has made.
+/// Like [`excerpt`], but for the output of a decoder.
 pub(super) fn excerpt_as(format: PartFormat, bytes: &[u8], bytes_max: usize, marker: Option<&Regex>) -> Markup {
     let Some(text) = text_of(format, bytes).filter(|text| !text.is_empty()) else {
         let front = &bytes[..bytes.len().min(bytes_max / 3)];
@@ -88,7 +90,7 @@ pub(super) fn excerpt_as(format: PartFormat, bytes: &[u8], bytes_max: usize, mar
     }
 }
 
-/// What the bytes from a decoder are, and all of them that a page has room for.
+/// Returns a label for the type of a decoder's output, and as much of the output as fits on a page.
 pub(super) fn whole(format: PartFormat, bytes: &[u8]) -> (&'static str, Markup) {
     let may_indent = format != PartFormat::String;
     let (kind, shown_bytes, shown) = match text_of(format, bytes).as_deref() {

@@ -1,10 +1,10 @@
-//! The way through the offsets of one partition, forward or backward, one fetch at a time. Pure.
+//! A cursor over the offsets of one partition, which moves forward or backward one fetch at a time. Pure.
 //!
-//! A fetch reads only forward. To go backward, a window guesses how many offsets fit into one, and tries fewer if the
-//! response does not reach the place where it stands.
+//! A fetch can only read forward. To move backward, a window estimates how many offsets fit into one fetch, and retries
+//! with fewer if the response does not reach its current position.
 //!
-//! Invariants: an offset leaves `left` only if a response has covered it. A step decompresses one batch, or about a
-//! quarter of the largest record if that is more.
+//! Invariants: an offset is removed from `left` only after a response has covered it. A step decompresses one batch, or
+//! about a quarter of the maximum record size if that is more.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -15,10 +15,10 @@ use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::FetchedBatches;
 use ottla_records::{BatchHeader, Codec, Record, RecordChoice, batches, visit_bounded};
 
-/// A record with more is named, and not read.
+/// A record with more headers is reported but not read.
 pub(super) const HEADERS_MAX: usize = 10_000;
 const FETCH_BYTES: i32 = 1 << 20;
-/// A page needs little of most partitions.
+/// The first fetch is small, because a page needs only a few records from most partitions.
 const FIRST_FETCH_BYTES: i32 = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,7 +27,7 @@ pub(super) enum ScanOrder {
     OldestFirst,
 }
 
-/// A record and its place.
+/// A record and its position.
 #[derive(Clone, Debug)]
 pub(super) struct ScannedRecord {
     pub partition: PartitionIndex,
@@ -38,22 +38,22 @@ pub(super) struct ScannedRecord {
     pub content: Option<Record>,
 }
 
-/// Says whether a record is wanted. An error ends the scan of its partition.
+/// Decides whether a record matches. An error ends the scan of its partition.
 pub(super) type RecordPicker<'a> = &'a mut dyn FnMut(&ScannedRecord) -> Result<bool, String>;
 
-/// What is still to be read of a partition.
+/// The part of a partition that remains to be read.
 #[derive(Clone, Debug)]
 pub(super) struct ScanWindow {
     pub partition: PartitionIndex,
     pub left: Range<Offset>,
-    /// The timestamp of the record that was passed last.
+    /// The timestamp of the most recently scanned record.
     pub reached_ms: Option<WallMillis>,
-    /// Of the records that were looked at, decompressed.
+    /// The decompressed size of the records scanned so far.
     pub bytes: usize,
-    /// A larger record is named, and not read.
+    /// A larger record is reported but not read.
     pub record_bytes_max: usize,
     order: ScanOrder,
-    /// Most records that a step returns. It doubles whenever a step returns so many.
+    /// The maximum number of records that a step returns. It doubles whenever a step reaches it.
     keep: usize,
     /// How many offsets the next fetch goes back.
     span: i64,
@@ -75,7 +75,7 @@ impl ScanWindow {
         ScanWindow { partition, left, reached_ms: None, bytes: 0, record_bytes_max, order, keep, span, fetch_bytes }
     }
 
-    /// The most bytes of records that [`ScanWindow::take`] holds.
+    /// An upper bound on the record bytes that [`ScanWindow::take`] holds in memory.
     pub(super) fn held_bytes_max(&self, fetched: &FetchedBatches) -> usize {
         let mut headers = batches(fetched.records.clone()).map_while(Result::ok).map(|(header, _)| header);
         let is_compressed = headers.any(|header| header.codec() != Ok(Codec::None));
@@ -87,7 +87,7 @@ impl ScanWindow {
         self.record_bytes_max / 4
     }
 
-    /// Offset and bytes of the next fetch.
+    /// The offset and byte limit of the next fetch.
     pub(super) fn next_fetch(&self) -> (Offset, i32) {
         match self.order {
             ScanOrder::OldestFirst => (self.left.start, self.fetch_bytes),
@@ -95,7 +95,7 @@ impl ScanWindow {
         }
     }
 
-    /// Takes the response to [`ScanWindow::next_fetch`]. Returns the records that are picked, in the order of the scan.
+    /// Processes the response to [`ScanWindow::next_fetch`]. Returns the matching records in scan order.
     pub(super) fn take(
         &mut self,
         fetched: FetchedBatches,
@@ -124,7 +124,7 @@ impl ScanWindow {
         Ok(picked)
     }
 
-    /// As many offsets as would fill most of a fetch, if they are as dense as those from `from` on.
+    /// Estimates how many offsets would fill most of a fetch, based on the density of the offsets from `from` onwards.
     fn fitting_span(&self, stored: Bytes, from: Offset) -> i64 {
         let headers = batches(stored).map_while(Result::ok).map(|(header, _)| header);
         let within = headers.take_while(|header| header.base_offset < self.left.end);
@@ -204,7 +204,8 @@ impl ScanWindow {
         Ok(picked)
     }
 
-    /// Shows the records of a batch that are left, each with `bytes`, until `take` says true; returns whether it did.
+    /// Calls `take` with each remaining record of a batch and the current value of `bytes`, until it returns true.
+    /// Returns whether it did.
     fn visit(
         &mut self,
         (header, batch): &(BatchHeader, Bytes),

@@ -1,6 +1,6 @@
 //! Deleting a subject or one of its versions, and setting its compatibility level.
 //!
-//! Invariant: the console deletes only softly, so that stored records can still be decoded.
+//! Invariant: the console performs only soft deletes, so that stored records can still be decoded.
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -65,7 +65,7 @@ pub(super) async fn set_level(visit: Visit) -> PageOutcome {
     PageResponse::done(subject_link(&visit, subject), notice)
 }
 
-/// Nothing for a caller who may not change the level.
+/// The form that sets the compatibility level. Renders nothing if the caller may not change it.
 pub(super) fn level_form(visit: &Visit, schemas: &RegistrySnapshot, subject: &str) -> Markup {
     if !schemas.allows_to("PUT", &["config", subject]) {
         return html! {};

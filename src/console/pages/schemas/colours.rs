@@ -1,4 +1,4 @@
-//! Syntax colours for Avro, JSON Schema and Protobuf text. Pure.
+//! Syntax highlighting for Avro, JSON Schema and Protobuf text. Pure.
 
 use std::sync::LazyLock;
 
@@ -7,7 +7,7 @@ use regex::Regex;
 
 use crate::pages::records::printable_lines;
 
-/// A longer schema has no colours, which take an element for each token.
+/// A longer schema is not highlighted, because highlighting needs an element for each token.
 const COLOURED_BYTES_MAX: usize = 128 << 10;
 
 /// The groups are a comment, a string, the colon that makes a string a JSON name, a Protobuf keyword and a literal.

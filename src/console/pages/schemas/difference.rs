@@ -13,7 +13,7 @@ use ottla_base::phrases::counted;
 /// Comparing two unrelated schemas takes quadratic time.
 pub(super) const DIFFERENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Unchanged lines that stand on each side of a change.
+/// The number of unchanged lines shown on each side of a change.
 const CONTEXT_LINES: usize = 6;
 const CHANGED_LINES_MAX: usize = 5000;
 
@@ -38,7 +38,7 @@ pub(super) fn line_changes<'a>(old: &'a str, new: &'a str, deadline: Instant) ->
     changes.map(|change| (kind(change.tag()), change.value())).collect()
 }
 
-/// The changes with the lines around them. A sign says what the colour says.
+/// Renders the changed lines with their context. Changes are marked with a sign as well as a colour.
 pub(super) fn changed_lines(changes: &[(LineChange, &str)]) -> Markup {
     let is_near = |place: &usize| {
         let around = place.saturating_sub(CONTEXT_LINES)..changes.len().min(place + CONTEXT_LINES + 1);

@@ -48,7 +48,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     page(&visit, &EditedSubject::of(&visit).await?, html! {}).show()
 }
 
-/// Registers the schema if that button was pressed, and otherwise previews it.
+/// Registers the schema if the Register button was pressed, and otherwise previews it.
 pub(super) async fn apply(visit: Visit) -> PageOutcome {
     let subject = EditedSubject::of(&visit).await?;
     let outcome = async {
@@ -103,10 +103,10 @@ impl EditedSubject {
     }
 }
 
-/// What the form holds, as a version that is not registered yet.
+/// Parses the form into a version that is not registered yet.
 fn draft(visit: &Visit) -> Result<ShownVersion, PageFailure> {
     let schema = visit.text("schema").replace("\r\n", "\n");
-    // The registry would take an empty schema for the latest version.
+    // The registry would interpret an empty schema as the latest version.
     if schema.is_empty() {
         return Err(PageFailure::invalid("Schema: enter a schema"));
     }
@@ -171,7 +171,8 @@ async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) ->
     Ok(html! { (verdict) (card(&title, changes)) })
 }
 
-/// Findings have Confluent's form, `{errorType:'x', description:'y'}`, and are followed by their context.
+/// Converts a compatibility message into readable text. Findings use Confluent's format,
+/// `{errorType:'x', description:'y'}`, and are followed by messages with their context.
 fn readable(message: &str) -> Option<String> {
     if let Some(version) = message.strip_prefix("{oldSchemaVersion: ") {
         return Some(format!("Compared with version {}", version.trim_end_matches('}')));

@@ -1,6 +1,7 @@
-//! The pages of schemas.
+//! The schema registry pages.
 //!
-//! Invariant: everything that they show or change goes through one of the registry's own routes, as the caller.
+//! Invariant: everything that they show or change goes through one of the registry's own routes, with the caller's
+//! identity.
 
 mod changing;
 mod colours;

@@ -1,4 +1,4 @@
-//! What the pages of schemas share: a subject's versions and compatibility level, as the registry reports them.
+//! Code shared by the schema pages: a subject's versions and compatibility level, as the registry reports them.
 
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use ottla_registry::RegistrySnapshot;
 use ottla_schemas::{SchemaType, ignored_decimals};
 use ottla_tools::records::json_text::indented;
 
-/// A version, as the registry answers it.
+/// A schema version, as the registry returns it.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ShownVersion {
@@ -35,7 +35,7 @@ impl ShownVersion {
         indented(&self.schema).unwrap_or_else(|| self.schema.clone())
     }
 
-    /// Nothing unless the schema has a probable mistake. Parses the schema, so call it off the runtime's threads.
+    /// A warning banner if the schema has a probable mistake. Parses the schema, so call it off the runtime's threads.
     pub(super) fn warnings_banner(&self) -> Markup {
         let is_avro = self.schema_type == SchemaType::Avro.name();
         let warnings = if is_avro { ignored_decimals(&self.schema) } else { Vec::new() };
@@ -43,14 +43,16 @@ impl ShownVersion {
         html! { @if !warnings.is_empty() { (banner(Tone::Warn, "This schema has a decimal without effect", details)) } }
     }
 
-    /// With a line for each reference, because a version may differ in nothing else.
+    /// The text to use in a diff. It has a line for each reference, because versions may differ only in their
+    /// references.
     pub(super) fn compared(&self) -> String {
         let line = |to: &ShownReference| format!("// {} is version {} of {}\n", to.name, to.version, to.subject);
         self.references.iter().map(line).chain([self.formatted()]).collect()
     }
 }
 
-/// Makes a page off the runtime's threads, from the registry as it is now; it has `None` in a cluster without schemas.
+/// Builds a page off the runtime's threads, from a current snapshot of the registry. `page` receives `None` in a
+/// cluster without schemas.
 pub(super) async fn render(
     visit: Visit,
     page: fn(&Visit, Option<&RegistrySnapshot>) -> Result<ConsolePage, PageFailure>,
@@ -70,7 +72,7 @@ pub(super) fn versions_of<'a>(
     Ok((schemas, subject, schemas.get(&["subjects", subject, "versions"], "")?))
 }
 
-/// `None`: the latest.
+/// Looks up a version of a subject. `None` selects the latest.
 pub(super) fn version(
     schemas: &RegistrySnapshot,
     subject: &str,
@@ -80,7 +82,7 @@ pub(super) fn version(
     Ok(schemas.get(&["subjects", subject, "versions", &version], "referenceFormat=qualified")?)
 }
 
-/// The level in force, if the caller may see it.
+/// The effective compatibility level, if the caller may see it.
 pub(super) fn compatibility(schemas: &RegistrySnapshot, subject: &str) -> Option<String> {
     let path = Some(["config", subject]).filter(|path| schemas.allows(path))?;
     let config: serde_json::Value = schemas.get(&path, "defaultToGlobal=true").ok()?;

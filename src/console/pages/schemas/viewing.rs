@@ -1,4 +1,4 @@
-//! The read-only pages of schemas: the subjects, the versions of one, and the difference between two.
+//! The read-only schema pages: the subject list, a subject's versions, and the diff between two versions.
 
 use std::cell::OnceCell;
 
@@ -15,10 +15,10 @@ use crate::pages::records::{subject_link, type_name};
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_registry::RegistrySnapshot;
 
-/// The newest versions that a list offers.
+/// The number of most recent versions that a drop-down list offers.
 const VERSIONS_OFFERED_MAX: usize = 1000;
 
-/// A row of a list. Only the rows of one page ask for their version.
+/// A row of a list. It loads its version lazily, so only the rows on the displayed page do so.
 struct VersionRow<'a> {
     schemas: &'a RegistrySnapshot,
     subject: &'a str,
@@ -175,7 +175,7 @@ impl<'a> VersionRow<'a> {
         VersionRow { schemas, subject, version, found: OnceCell::new() }
     }
 
-    /// A dash if the caller may not read the subject.
+    /// Renders a cell from the row's version, or a dash if the caller may not read the subject.
     fn cell(&self, shown: impl FnOnce(&ShownVersion) -> Markup) -> Markup {
         let may_read = || self.schemas.allows(&["subjects", self.subject, "versions", "latest"]);
         let read = || may_read().then(|| version(self.schemas, self.subject, self.version).ok()).flatten();

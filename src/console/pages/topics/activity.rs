@@ -17,7 +17,7 @@ pub(super) async fn consumers(visit: Visit) -> PageOutcome {
         .show()
 }
 
-/// It does not refresh itself, because the keys are sampled by reading records.
+/// The Activity tab. It does not refresh automatically, because sampling the keys reads records.
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?.name;
     let (held, clients, keys) = join3(

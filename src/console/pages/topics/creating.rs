@@ -41,7 +41,7 @@ pub(super) async fn create_topic(visit: Visit) -> PageOutcome {
         Err(failure) => return topic_form(&visit, &[]).failed(&failure).show(),
     };
     let warnings = unconfirmed(&visit, PlannedChange::CreateTopic(plan.clone())).await;
-    // A second attempt would be refused because the first was made.
+    // Do not retry: a second attempt would be rejected if the first one had created the topic.
     let client = visit.client().with_retries(RetryPolicy::NEVER);
     if let Err(error) = client.propose_topic(&plan, !warnings.is_empty()).await {
         return topic_form(&visit, &[]).failed(&error.into()).show();

@@ -1,4 +1,4 @@
-//! The waiting records of a delay topic, above its partitions.
+//! The summary of a delay topic's waiting records, shown above its partitions.
 
 use maud::{Markup, html};
 
@@ -9,7 +9,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_client::TopicDescription;
 use ottla_client::diagnostics::delay_overview;
 
-/// Nothing for a topic without a target.
+/// Renders the summary, or nothing if the topic has no delivery target.
 pub(super) async fn section(visit: &Visit, topic: &TopicDescription) -> Markup {
     let Ok(Some(delay)) = delay_overview(&visit.client(), &topic.name, topic.partitions.len()).await else {
         return html! {};

@@ -75,7 +75,8 @@ pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
     PageResponse::done(visit.link(&["topics"]), format!("Deleted topic {}", topic.name))
 }
 
-/// The fields or their preview, never both: the button would not delete what was typed after the preview.
+/// Shows either the input fields or the preview, never both, because the delete button would ignore anything typed
+/// after the preview.
 async fn records_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     let page = action_page(visit, &topic.name, "Delete records").summary(
         html! { "Records are deleted from the start of a partition. The remaining records keep their offsets." },

@@ -66,7 +66,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         } })
         .or_else(nothing(&visit))
         .render(&visit);
-    // A right to create topics with a prefix cannot be asked for, but comes with a right to see some.
+    // Permission to create topics with a prefix cannot be queried directly, but it comes with permission to see some
+    // such topics.
     let may_create = visit.caller.may_see(Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
         || visit.caller.may_see(Operation::Create, ResourceType::Topic, "*")
         || rows.iter().take(50).any(|row| may(&visit, Operation::Create, &row.topic.name));
@@ -121,7 +122,8 @@ fn complete_load<'a>(loads: &'a TopicLoads, topic: &TopicDescription) -> Option<
     loads.topics.get(&topic.name).filter(|_| is_complete)
 }
 
-/// Of those among `topics` whose settings the caller may see. Asking for others would be logged as a denied request.
+/// Loads the settings of the `topics` whose settings the caller may see. Requesting the others would be logged as a
+/// denied request.
 async fn listed_settings(visit: &Visit, mut topics: Vec<String>) -> BTreeMap<String, ListedSettings> {
     topics.retain(|topic| may(visit, Operation::DescribeConfigs, topic));
     if topics.is_empty() {

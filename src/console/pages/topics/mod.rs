@@ -1,4 +1,4 @@
-//! The pages of topics, and the settings of a broker, which are shown as those of a topic are.
+//! The topic pages, and the broker settings page, which uses the same layout as topic settings.
 
 mod activity;
 mod creating;

@@ -1,4 +1,4 @@
-//! The Partitions tab of a topic: its figures, and where each partition is stored.
+//! The Partitions tab of a topic: its statistics, and where each partition is stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use ottla_client::diagnostics::{PartitionLoads, TierOverview, TopicLoad};
 use ottla_client::{PartitionDescription, ReplicationHealth, RetryPolicy, TopicDescription};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// The controller knows the reassignments, and the page must not wait for one that is missing.
+/// Reassignments come from the controller, and the page must not wait for a controller that is unavailable.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
@@ -128,7 +128,8 @@ fn table(
     listing.number("Bytes in", move |partition| Some(load(partition)?.bytes_in_per_s), byte_rate).render(visit)
 }
 
-/// What each reassignment adds and removes. One that is under way has a replica that is not in sync yet.
+/// Describes the replicas that each reassignment adds and removes. An active reassignment has a replica that is not in
+/// sync yet.
 async fn reassignments(visit: &Visit, topic: &TopicDescription) -> BTreeMap<PartitionIndex, String> {
     let may_list = visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     if topic.health() == ReplicationHealth::Healthy || !may_list {

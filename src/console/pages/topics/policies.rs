@@ -14,7 +14,7 @@ use ottla_tools::policies::ClusterPolicies;
 
 /// The policies that apply to `topic`, or all policies.
 pub(super) async fn section(visit: &Visit, topic: Option<&str>) -> Markup {
-    // Asking without the permission would be logged as a denied request.
+    // A request without this permission would be logged as denied.
     if !visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME) {
         return html! {};
     }

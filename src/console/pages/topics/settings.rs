@@ -1,6 +1,6 @@
-//! The settings of a topic or a broker, each with its source; changing one of a topic.
+//! The pages that list the settings of a topic or a broker, each with its source, and that change a topic setting.
 //!
-//! Invariant: a broker does not tell a sensitive value, so no page has one.
+//! Invariant: brokers do not return sensitive values, so no page contains one.
 
 use maud::{Markup, html};
 
@@ -104,7 +104,8 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     PageResponse::done(visit.link(&["topics", &topic.name, "settings"]), notice)
 }
 
-/// The settings of a resource, by their source; within one, the common first and those without effect last.
+/// The settings of a resource, sorted by source. Within a source, common settings come first and those without effect
+/// come last.
 async fn described(visit: &Visit, of: &ConfigResource) -> Result<Vec<ConfigDescription>, PageFailure> {
     let configs = visit.client().describe_configs(of).await?;
     let mut configs = configs.ok_or_else(|| PageFailure::not_found(format!("Could not find {of}")))?;
@@ -214,7 +215,7 @@ fn preview(
         .body(html! { (warnings_banner(title, warnings)) (card("Confirm change", form)) })
 }
 
-/// The value that the topic itself has, as it was written.
+/// The topic's own override, exactly as it was written.
 fn own_value(config: &ConfigDescription) -> Option<&str> {
     config.synonyms.iter().find(|it| it.source == ConfigSource::Topic)?.value.as_deref()
 }

@@ -1,4 +1,4 @@
-//! What the pages of topics share.
+//! Code shared by the topic pages.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use ottla_base::phrases::byte_size;
 use ottla_client::{ClientError, ReplicationHealth, TopicDescription};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// How long a page waits for this node to learn of a change, and how often it looks.
+/// How long a page waits for a change to reach this node, and how often it polls.
 const SEEN_TIMEOUT: Duration = Duration::from_secs(2);
 const SEEN_PAUSE: Duration = Duration::from_millis(20);
 
@@ -33,7 +33,7 @@ pub(in crate::pages) fn topic_page(visit: &Visit, topic: &str, current: &str) ->
     })
 }
 
-/// Waits a moment until this node has a change that the controller has made, so that the next page shows it.
+/// Waits briefly until a change made by the controller has reached this node, so that the next page shows it.
 pub(in crate::pages) async fn until_seen<F>(visit: &Visit, is_seen: impl Fn() -> F)
 where
     F: Future<Output = Result<bool, ClientError>>,
@@ -57,17 +57,17 @@ pub(super) async fn named_topic(visit: &Visit) -> Result<TopicDescription, PageF
     visit.client().describe_topics(Some(&[topic]), false).await?.pop().ok_or_else(|| no_such_topic(topic))
 }
 
-/// How many partitions this node knows of a topic; 0 if it does not know the topic.
+/// The topic's partition count as known to this node, or 0 if the node does not know the topic.
 pub(super) async fn partitions_of(visit: &Visit, topic: &str) -> Result<usize, ClientError> {
     Ok(visit.client().describe_topics(Some(&[topic]), false).await?.first().map_or(0, |topic| topic.partitions.len()))
 }
 
-/// Whether to offer an action. The broker decides when it is asked.
+/// Whether to offer an action in the UI. The broker still authorizes the actual request.
 pub(super) fn may(visit: &Visit, operation: Operation, topic: &str) -> bool {
     visit.caller.may_see(operation, ResourceType::Topic, topic)
 }
 
-/// Says what is missing from a page whose loads were asked for; nothing if all nodes have answered.
+/// Warns that sizes and throughput are missing from a page. Renders nothing if all nodes responded.
 pub(super) fn missing_loads(outcome: Result<&[SilentNode], &ClientError>) -> Markup {
     match outcome {
         Ok(silent) => silent_nodes(silent),
@@ -85,7 +85,7 @@ pub(super) fn health_badge(health: ReplicationHealth) -> Markup {
     }
 }
 
-/// `1.5 KiB/s`; quiet if nothing flows.
+/// Formats a rate, such as `1.5 KiB/s`. Zero is shown in a muted colour.
 pub(super) fn byte_rate(bytes_per_s: f64) -> Markup {
     let bytes = bytes_per_s.ceil() as u64;
     html! { span.muted[bytes == 0] { (byte_size(bytes)) "/s" } }

@@ -29,7 +29,7 @@ pub(super) fn preview_field() -> Markup {
     hidden("preview", "true")
 }
 
-/// Nothing without warnings.
+/// The button that confirms `warnings`. Renders nothing if there are none.
 pub(super) fn confirm_button(warnings: &[ChangeWarning], label: &str) -> Markup {
     html! { @if !warnings.is_empty() { button.danger name="confirmed" value=(digest(warnings)) { (label) } } }
 }
@@ -38,7 +38,7 @@ pub(super) fn shortens_retention(warnings: &[ChangeWarning]) -> bool {
     warnings.iter().any(|it| matches!(it.kind, WarningKind::DeletesRecords | WarningKind::ShortensRetention))
 }
 
-/// Nothing without warnings.
+/// A banner that lists `warnings`. Renders nothing if there are none.
 pub(super) fn warnings_banner(title: &str, warnings: &[ChangeWarning]) -> Markup {
     let details = html! {
         @for warning in warnings.iter().take(SHOWN_MAX) { p.prose { (name(&sentences(warning))) } }

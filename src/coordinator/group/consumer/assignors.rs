@@ -1,10 +1,10 @@
-//! The assignors of consumer groups: they choose the partitions of each member (pure).
+//! The server-side assignors of consumer groups, which choose the partitions of each member (pure).
 //!
-//! `uniform` balances the number of partitions and moves as few as possible; `range` gives consecutive partitions, and
-//! the same ones of topics of the same size.
+//! `uniform` balances the number of partitions and moves as few as possible. `range` assigns consecutive partitions,
+//! and gives a member the same partition numbers in topics of the same size.
 //!
 //! Invariants: every partition of a subscribed topic goes to exactly one member that subscribes to it. The same input
-//! gives the same output: ties are decided by the order of member ids and topic ids.
+//! gives the same output: ties are broken by the order of member ids and topic ids.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -14,27 +14,27 @@ use crate::group::partitions::PartitionSet;
 use crate::group::requests::InstanceId;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 
-/// Rounds in which members with different subscriptions are balanced.
+/// The maximum number of balancing rounds for members with different subscriptions.
 const BALANCE_ROUNDS: usize = 16;
 
-/// A member as an assignor sees it.
+/// An assignor's input for one member.
 #[derive(Clone, Debug)]
 pub struct AssignorMember {
     pub instance_id: Option<InstanceId>,
-    /// The topics that it subscribes to and that exist.
+    /// The existing topics that the member subscribes to.
     pub topics: Arc<BTreeSet<TopicId>>,
-    /// Its last target.
+    /// The member's previous target assignment.
     pub before: Arc<PartitionSet>,
 }
 
 /// The number of partitions of each subscribed topic.
 pub type TopicSizes = BTreeMap<TopicId, PartitionIndex>;
 
-/// An assignor: it returns the targets of the members, in their order. Members are in the order of their ids.
+/// An assignor function. It takes the members sorted by id, and returns their target assignments in the same order.
 pub type ConsumerAssignor = fn(&[AssignorMember], &TopicSizes) -> Vec<PartitionSet>;
 
 pub fn assignor(name: &str) -> Option<ConsumerAssignor> {
-    // Kafka takes the names of its classes, too.
+    // Kafka also accepts the class names of its assignors.
     match name.rsplit('.').next() {
         Some("uniform" | "UniformAssignor") => Some(uniform),
         Some("range" | "RangeAssignor") => Some(range),
@@ -76,7 +76,7 @@ pub fn uniform(members: &[AssignorMember], topics: &TopicSizes) -> Vec<Partition
     }
 }
 
-/// All members subscribe to the same topics.
+/// Uniform assignment for the case in which all members subscribe to the same topics.
 fn uniform_alike(members: &[AssignorMember], topics: &TopicSizes) -> Vec<PartitionSet> {
     let mut free: PartitionSet =
         topics.iter().flat_map(|(topic, size)| (0..*size).map(|partition| at(*topic, partition))).collect();
@@ -91,7 +91,7 @@ fn uniform_alike(members: &[AssignorMember], topics: &TopicSizes) -> Vec<Partiti
             member.before.iter().filter(|partition| free.contains(partition)).take(most).copied().collect();
         kept.iter().for_each(|partition| _ = free.remove(partition));
         let mut room = most - kept.len();
-        // The one more is for a member that has it already, unless each one left has to take one.
+        // An extra partition goes to a member that already has it, unless every remaining member has to take one.
         let gives_back = takes_more && room > 0 && members.len() - index > more;
         room -= usize::from(gives_back);
         more -= usize::from(takes_more && !gives_back);
@@ -107,10 +107,10 @@ fn uniform_alike(members: &[AssignorMember], topics: &TopicSizes) -> Vec<Partiti
     targets
 }
 
-/// Members by how many partitions they have.
+/// Members ordered by their number of partitions.
 type Load = BTreeSet<(usize, usize)>;
 
-/// Targets for members with different subscriptions.
+/// Computes target assignments for members with different subscriptions.
 struct Balance {
     targets: Vec<PartitionSet>,
 }
@@ -130,7 +130,7 @@ impl Balance {
         }
         let mut order: Vec<(&TopicId, &PartitionIndex)> =
             topics.iter().filter(|(topic, _)| subscribers.contains_key(topic)).collect();
-        // Those with the most partitions for each subscriber first: they leave the least choice.
+        // Topics with the most partitions per subscriber come first, because they leave the least choice.
         order.sort_by_key(|(topic, size)| {
             let count = subscribers[topic].len();
             (Reverse(usize::try_from(**size).unwrap_or(0) / count), count, **topic)
@@ -145,7 +145,7 @@ impl Balance {
         balance
     }
 
-    /// Gives each partition that no member had to the subscriber with the fewest.
+    /// Assigns each unassigned partition to the subscriber with the fewest partitions.
     fn place_free(&mut self, order: &[(&TopicId, &PartitionIndex)], subscribers: &BTreeMap<TopicId, Vec<usize>>) {
         let kept: PartitionSet = self.targets.iter().flatten().copied().collect();
         for (topic, size) in order {

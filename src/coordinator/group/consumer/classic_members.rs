@@ -1,9 +1,9 @@
-//! Members of a consumer group that speak the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup (pure).
+//! Members of a consumer group that use the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup (pure).
 //!
-//! To such a member its own epoch is the generation, and its assignment comes from the coordinator instead of a leader.
-//! Whenever there is something new for it, it is told that the group rebalances, and joins again.
+//! Such a member sees its member epoch as the generation, and receives its assignment from the coordinator instead of a
+//! leader. Whenever its assignment or epoch has to change, it is told that the group is rebalancing, and it rejoins.
 //!
-//! Invariant: an answer never waits for other members.
+//! Invariant: a response never waits for other members.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use crate::shard::TimerChange;
 use ottla_base::error::{ApiError, ErrorCode};
 
 impl ConsumerUpdate<'_> {
-    /// Decides a JoinGroup. The answer is there at once.
+    /// Handles a JoinGroup request. The response is immediate.
     pub(in crate::group) fn join(&mut self, request: &JoinGroup) -> Result<Joined, JoinRefused> {
-        // Unlike a classic group, this one does not repeat the id of a member that it refuses.
+        // Unlike a classic group, a consumer group does not echo the id of a member that it rejects.
         let refuse = |code| JoinRefused { code, member_id: "".into() };
         let is_new = request.member_id.is_empty();
         self.check_join(request).map_err(refuse)?;
@@ -80,7 +80,7 @@ impl ConsumerUpdate<'_> {
         let deadline = after(self.context.now, request.rebalance_timeout_ms);
         self.timers.push(TimerChange::Set(GroupTimer::Sync(self.id.clone(), member_id.clone()), deadline));
         let generation = self.group.member(member_id)?.progress.epoch;
-        // It may have taken the place of the last member that spoke the new protocol.
+        // The member may have replaced the last member that used the new protocol.
         self.downgrade_if_classic(false);
         Ok(Joined {
             member_id: member_id.clone(),
@@ -97,7 +97,7 @@ impl ConsumerUpdate<'_> {
         self.timers.push(TimerChange::Cancel(timer));
     }
 
-    /// A member that speaks the classic protocol, if it is who it says.
+    /// Looks up a member that uses the classic protocol, and validates its member id and instance id.
     fn classic_member(
         &self,
         member_id: &MemberId,
@@ -108,7 +108,7 @@ impl ConsumerUpdate<'_> {
         Ok((member, member.classic().ok_or(ErrorCode::UnknownMemberId)?))
     }
 
-    /// Decides a SyncGroup.
+    /// Handles a SyncGroup request.
     pub(in crate::group) fn sync(&mut self, request: &SyncGroup) -> Result<Synced, ErrorCode> {
         let (member, classic) = self.classic_member(&request.member_id, request.instance_id.as_ref())?;
         let progress = &member.progress;
@@ -132,7 +132,7 @@ impl ConsumerUpdate<'_> {
         Ok(Synced { protocol_type: Some(CONSUMER_PROTOCOL.into()), protocol, assignment })
     }
 
-    /// Decides a Heartbeat.
+    /// Handles a Heartbeat request.
     pub(in crate::group) fn classic_heartbeat(&mut self, request: &GroupHeartbeat) -> Result<(), ErrorCode> {
         let (member, _) = self.classic_member(&request.member_id, request.instance_id.as_ref())?;
         let progress = &member.progress;
@@ -157,7 +157,8 @@ impl ConsumerUpdate<'_> {
         Err(ErrorCode::RebalanceInProgress)
     }
 
-    /// A member that was told to join again has its rebalance timeout to do so, from the first time that it was told.
+    /// Starts the rejoin timer. A member must rejoin within its rebalance timeout, counted from the first time that it
+    /// was told to.
     fn await_rejoin(&mut self, member_id: &MemberId) {
         let Some(member) = self.group.members.get(member_id) else { return };
         let deadline = after(self.context.now, member.facts.rebalance_timeout_ms);
@@ -167,7 +168,7 @@ impl ConsumerUpdate<'_> {
         }
     }
 
-    /// Decides a LeaveGroup, which an administrator may send for members of either protocol.
+    /// Handles a LeaveGroup request, which an administrator may send for members of either protocol.
     pub(in crate::group) fn leave_group(&mut self, request: LeaveGroup) -> Vec<Left> {
         let mut gone = Vec::new();
         let left = request.members.into_iter().map(|leaving| {
@@ -204,7 +205,7 @@ impl ConsumerUpdate<'_> {
     }
 }
 
-/// A member as its JoinGroup describes it.
+/// Builds a member's metadata from its JoinGroup request.
 fn facts(
     request: &JoinGroup,
     subscription: ConsumerSubscription,
@@ -227,7 +228,7 @@ fn facts(
     }
 }
 
-/// What a member said in the classic protocol, as the new one keeps it.
+/// Converts a member's classic protocol metadata to the form that a consumer group stores.
 pub(super) fn classic_metadata(session_timeout_ms: i32, protocols: &[Protocol]) -> ClassicMemberMetadata {
     let protocol =
         |offered: &Protocol| ClassicProtocolValue { name: offered.name.clone(), metadata: offered.metadata.clone() };

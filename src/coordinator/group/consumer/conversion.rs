@@ -1,7 +1,9 @@
-//! How a group changes between the classic and the new protocol while its members go on (KIP-848, "online migration").
+//! Conversion of a group between the classic and the new protocol while its members keep running (KIP-848, "online
+//! migration").
 //!
-//! Invariants: the records of one type end, and those of the other begin, in one batch. No offset is lost, and no
-//! member has to give up what it has. The epoch goes on from the generation, and back. The sentences are Kafka's.
+//! Invariants: the records of the old group type are deleted, and those of the new type are written, in one batch. No
+//! offset is lost, and no member has to give up its partitions. The epoch continues from the generation, and vice
+//! versa. The error messages match Kafka's.
 
 use std::sync::Arc;
 
@@ -26,14 +28,15 @@ use crate::message::{NullableStruct, RecordValue};
 use crate::shard::{DecisionContext, TimerChange};
 use ottla_base::error::{ApiError, ErrorCode};
 
-/// True if `group.consumer.migration.policy` allows one direction, `upgrade` or `downgrade`.
+/// True if `group.consumer.migration.policy` allows `direction`, which is `upgrade` or `downgrade`.
 fn is_allowed(context: &DecisionContext<'_>, direction: &str) -> bool {
     let policy = &context.config.broker().group_consumer_migration_policy;
     policy.eq_ignore_ascii_case(direction) || policy.eq_ignore_ascii_case("bidirectional")
 }
 
 impl<'a> ConsumerUpdate<'a> {
-    /// Begins an update of a group that was a classic one. The error says why it cannot be a consumer group.
+    /// Starts an update that converts a classic group to a consumer group. The error explains why the group cannot be
+    /// converted.
     pub(in crate::group) fn upgrade(
         context: &DecisionContext<'a>,
         id: &GroupId,
@@ -92,7 +95,7 @@ impl<'a> ConsumerUpdate<'a> {
         self.end_classic_rebalance(classic);
     }
 
-    /// Requests that wait for a rebalance are told to come back, and then meet the new group.
+    /// Fails the requests that are waiting for a rebalance, so that their clients retry against the converted group.
     fn end_classic_rebalance(&mut self, classic: &ClassicGroup) {
         for (_, member) in classic.members.iter() {
             for parked in [member.joining, member.syncing].into_iter().flatten() {
@@ -106,8 +109,8 @@ impl<'a> ConsumerUpdate<'a> {
         self.timers.extend(pending.map(TimerChange::Cancel));
     }
 
-    /// Makes the group a classic one if no member speaks the new protocol any more. `has_left`: a member is gone, and
-    /// the others get its partitions.
+    /// Converts the group to a classic group if no member uses the new protocol any more. `has_left` is true if a
+    /// member has left, so its partitions must be reassigned to the others.
     pub(super) fn downgrade_if_classic(&mut self, has_left: bool) -> bool {
         let members = &self.group.members;
         let all_classic = members.values().all(|member| member.classic().is_some());
@@ -179,7 +182,8 @@ impl<'a> ConsumerUpdate<'a> {
     }
 }
 
-/// A classic member as the new protocol describes it, with the partitions that it has; or why that is impossible.
+/// Converts a classic member to its metadata in the new protocol and the partitions that it owns. The error explains
+/// why that is impossible.
 fn upgraded_member(
     context: &DecisionContext<'_>,
     member: &ClassicMember,

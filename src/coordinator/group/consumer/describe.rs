@@ -8,7 +8,7 @@ use crate::group::partitions::{PartitionSet, by_topic};
 use crate::group::requests::MemberId;
 
 impl ConsumerGroup {
-    /// The group as tools see it; `assignor` is the one that its next targets come from.
+    /// Describes the group for admin tools. `assignor` is the assignor that will compute its next target assignment.
     pub(in crate::group) fn describe(&self, assignor: Arc<str>) -> ConsumerGroupDescription {
         let member = |(member_id, member): (&MemberId, &super::ConsumerMember)| {
             let held: PartitionSet = member.progress.held().copied().collect();

@@ -1,8 +1,8 @@
 //! ConsumerGroupHeartbeat: how members join a consumer group, stay in it and leave it (pure).
 //!
-//! Invariants: a member that names an epoch which is not its own has lost its partitions, and has to join anew; only
-//! the epoch before is forgiven, because an answer may be lost. A static member that comes back takes the place it
-//! left. The sentences are Kafka's, because clients log them.
+//! Invariants: a member that sends an epoch other than its own has lost its partitions and has to rejoin; only the
+//! previous epoch is tolerated, because a response may have been lost. A static member that returns takes over its
+//! previous membership. The error messages match Kafka's, because clients log them.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ impl ConsumerGroupHeartbeat {
         self.epoch == 0
     }
 
-    /// A request that says everything wants to hear everything.
+    /// True for a full request, which must receive a full response.
     fn is_full(&self) -> bool {
         self.rebalance_timeout_ms.is_some() && self.topics.is_some() && self.owned.is_some()
     }
 
-    /// Refuses what no member may say.
+    /// Rejects a request that is invalid regardless of the group's state.
     pub(in crate::group) fn check(&self, assignors: &[String]) -> Result<(), ApiError> {
         let is_empty = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
         let refused = if is_blank(&self.member_id) {
@@ -77,7 +77,7 @@ impl ConsumerGroupHeartbeat {
         }
     }
 
-    /// What the member says of itself, on top of what is known.
+    /// Merges the member metadata in this request with the previously stored metadata.
     fn facts(&self, before: Option<&ConsumerMember>) -> ConsumerMemberValue {
         let before = before.map(|member| &member.facts);
         let kept = |field: fn(&ConsumerMemberValue) -> &Option<Arc<str>>| before.and_then(|facts| field(facts).clone());
@@ -105,7 +105,7 @@ impl ConsumerGroupHeartbeat {
 }
 
 impl ConsumerUpdate<'_> {
-    /// Decides a heartbeat.
+    /// Handles a heartbeat.
     pub(in crate::group) fn heartbeat(&mut self, request: &ConsumerGroupHeartbeat) -> Result<MemberAlive, ApiError> {
         if request.epoch < 0 {
             return self.leave(request);
@@ -127,9 +127,9 @@ impl ConsumerUpdate<'_> {
         let had_topics = self.group.has_topics(member_id);
         let has_new_subscription = self.describe_member(member_id, request.facts(before.as_ref()));
         self.resolve_regexes(&request.access)?;
-        // An expression that finds nothing is no reason to assign anew.
+        // A regular expression that matches no topic does not require a new assignment.
         let has_other_topics = has_new_subscription && (had_topics || self.group.has_topics(member_id));
-        // A new preference is a reason to assign anew, once there is something to assign.
+        // A change of the preferred assignor requires a new assignment, once there is something to assign.
         let prefers_other = before.is_some() && assignor != self.group.preferred_assignor();
         let change = has_other_topics.then_some(RebalanceCause::SubscriptionChanged);
         let change = change.or(prefers_other.then_some(RebalanceCause::SettingsChanged));
@@ -148,7 +148,7 @@ impl ConsumerUpdate<'_> {
         })
     }
 
-    /// Refuses a member whose epoch is not the one that the coordinator knows.
+    /// Rejects a member whose epoch does not match the one that the coordinator has stored.
     fn check_epoch(&self, request: &ConsumerGroupHeartbeat) -> Result<(), ApiError> {
         let progress = &self.known_member(&request.member_id)?.progress;
         let missed_response = || {
@@ -163,7 +163,7 @@ impl ConsumerUpdate<'_> {
         Err(Self::fenced(request.epoch, progress.epoch, ""))
     }
 
-    /// A member leaves.
+    /// Handles a heartbeat with which a member leaves the group.
     fn leave(&mut self, request: &ConsumerGroupHeartbeat) -> Result<MemberAlive, ApiError> {
         let member_id = request.member_id.clone();
         self.check_instance(&member_id, request.instance_id.as_ref())?;
@@ -173,7 +173,7 @@ impl ConsumerUpdate<'_> {
             self.fence_members(std::slice::from_ref(&member_id));
         } else {
             self.note(RebalanceCause::StaticLeft, &member_id, None);
-            // Its session runs on, and its partitions wait for it.
+            // The member's session keeps running, and its partitions stay reserved for it.
             self.set_progress(&member_id, &member.progress.left_for_a_while());
         }
         Ok(MemberAlive { member_id, epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })

@@ -1,12 +1,12 @@
-//! One member of a consumer group, and how it reaches its target assignment (pure).
+//! One member of a consumer group, and how it is reconciled with its target assignment (pure).
 //!
 //! ```text
 //!  Stable ──► Unrevoked ──► Unreleased ──► Stable
-//!             gives back    waits for what others have to give back
+//!             revokes       waits for partitions that other members must revoke
 //! ```
 //!
-//! Invariant: the epoch of a member rises only when it has given back everything that the target of that epoch takes
-//! from it.
+//! Invariant: a member's epoch increases only after the member has revoked all partitions that the target assignment of
+//! the new epoch takes from it.
 
 use super::record::{AssignmentValue, ClassicMemberMetadata, ConsumerMemberValue};
 use crate::group::modern::{LEAVING_STATIC, ModernMember};
@@ -14,16 +14,16 @@ use crate::group::partitions::{AssignedPartitions, PartitionSet, assigned_partit
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::sabotage;
 
-/// How far a member is with its assignment; the numbers are Kafka's (`MemberState`).
+/// The reconciliation state of a member. The numeric codes match Kafka's `MemberState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberState {
-    /// It has what it is to have.
+    /// The member has its target assignment.
     Stable,
-    /// It has to give partitions back.
+    /// The member has to revoke partitions.
     Unrevoked,
-    /// It waits for partitions that others have.
+    /// The member is waiting for partitions that other members still own.
     Unreleased,
-    /// A newer version wrote something else: the member has to join anew.
+    /// A newer version wrote an unknown state, so the member has to rejoin.
     Unknown,
 }
 
@@ -47,15 +47,15 @@ impl MemberState {
     }
 }
 
-/// What a member has.
+/// A member's current assignment, epoch and reconciliation state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberProgress {
     pub epoch: i32,
-    /// The epoch before: the member may not have heard of the new one.
+    /// The previous epoch, kept because the member may not have received the new one.
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: AssignedPartitions,
-    /// Partitions that the member has to give back.
+    /// Partitions that the member has to revoke.
     pub revoking: AssignedPartitions,
 }
 
@@ -87,12 +87,12 @@ impl MemberProgress {
         }
     }
 
-    /// Everything that no other member may have now.
+    /// The assigned and revoking partitions, which no other member may own now.
     pub fn held(&self) -> impl Iterator<Item = &TopicIdPartition> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
-    /// True if the member has its target of this epoch.
+    /// True if the member has reached its target assignment for this epoch.
     pub fn has_reached(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
@@ -102,7 +102,8 @@ impl MemberProgress {
         MemberProgress { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 
-    /// A static member that left for a while keeps its partitions, whatever it gets told of them later.
+    /// Returns the state of a static member that has left temporarily. It keeps its partitions, whatever it is told
+    /// about them later.
     pub fn left_for_a_while(&self) -> MemberProgress {
         MemberProgress {
             epoch: LEAVING_STATIC,
@@ -118,19 +119,19 @@ impl MemberProgress {
 pub(super) type ConsumerMember = ModernMember<ConsumerMemberValue, MemberProgress>;
 
 impl ConsumerMember {
-    /// What a member of the classic protocol said when it joined.
+    /// The metadata that the member sent when it joined, if it uses the classic protocol.
     pub fn classic(&self) -> Option<&ClassicMemberMetadata> {
         self.facts.classic.0.as_ref()
     }
 }
 
-/// What decides the next step of a member.
+/// The inputs that determine a member's next reconciliation step.
 pub struct NextStep<'a> {
-    /// The epoch of the target.
+    /// The epoch of the target assignment.
     pub epoch: i32,
-    /// The target, without topics that the member does not subscribe to any more.
+    /// The target assignment, excluding topics that the member no longer subscribes to.
     pub target: &'a PartitionSet,
-    /// What the member says that it has; `None` if it does not say.
+    /// The partitions that the member reports as owned; `None` if it did not report them.
     pub owned: Option<&'a PartitionSet>,
     /// True if another member holds the partition.
     pub is_taken: &'a dyn Fn(&TopicIdPartition) -> bool,
@@ -139,13 +140,13 @@ pub struct NextStep<'a> {
 }
 
 impl NextStep<'_> {
-    /// True if the member may still have one of these partitions.
+    /// True if the member may still own one of these partitions.
     fn may_own(&self, partitions: &AssignedPartitions) -> bool {
         let owned = |owned: &PartitionSet| partitions.keys().any(|partition| owned.contains(partition));
         !partitions.is_empty() && self.owned.is_none_or(owned)
     }
 
-    /// What the member has after this step; `None` if nothing changes.
+    /// Returns the member's state after this step, or `None` if nothing changes.
     pub fn of(&self, now: &MemberProgress) -> Option<MemberProgress> {
         let waits = match now.state {
             MemberState::Stable => now.epoch == self.epoch,
@@ -156,7 +157,8 @@ impl NextStep<'_> {
         (next != *now).then_some(MemberProgress { previous_epoch: now.epoch, ..next })
     }
 
-    /// The member gives back the topics that it does not subscribe to any more, before there is a target without them.
+    /// Revokes the partitions of topics that the member no longer subscribes to, without waiting for a new target
+    /// assignment.
     fn without_unsubscribed(&self, now: &MemberProgress) -> Option<MemberProgress> {
         let is_subscribed = self.is_subscribed?;
         let (assigned, dropped): (AssignedPartitions, AssignedPartitions) =

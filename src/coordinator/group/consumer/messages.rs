@@ -1,4 +1,4 @@
-//! The requests about consumer groups, and their answers.
+//! The requests and responses for consumer groups.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::group::partitions::{PartitionSet, PartitionsByTopic};
 use crate::group::requests::{GroupId, GroupState, InstanceId, MemberId};
 use ottla_base::ids::TopicName;
 
-/// ConsumerGroupHeartbeat. What is `None` has not changed since the last one.
+/// A ConsumerGroupHeartbeat request. A field that is `None` has not changed since the previous heartbeat.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroupHeartbeat {
     pub group: GroupId,
@@ -22,30 +22,30 @@ pub struct ConsumerGroupHeartbeat {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: Option<i32>,
     pub topics: Option<Vec<TopicName>>,
-    /// Empty for none.
+    /// An empty string means no regular expression.
     pub regex: Option<Arc<str>>,
     pub assignor: Option<Arc<str>>,
-    /// The partitions that the member has.
+    /// The partitions that the member owns.
     pub owned: Option<PartitionSet>,
-    /// For the topics that a regular expression may find.
+    /// Restricts the topics that a regular expression may match.
     pub access: TopicAccess,
 }
 
-/// The answer to a heartbeat of a member.
+/// The response to a member's heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberAlive {
     pub member_id: MemberId,
     pub epoch: i32,
-    /// 0 for a member that leaves.
+    /// 0 for a member that is leaving.
     pub heartbeat_interval_ms: i32,
-    /// The partitions that the member is to have now; `None` if it knows them.
+    /// The member's current assignment; `None` if the member already knows it.
     pub assignment: Option<PartitionsByTopic>,
 }
 
 /// True for the topics that a client may see.
 type MaySee = dyn Fn(&str) -> bool + Send + Sync;
 
-/// The topics that a client may see; all without an authorizer.
+/// The topics that a client may see. Without an authorizer, it may see all topics.
 #[derive(Clone, Default)]
 pub struct TopicAccess(pub Option<Arc<MaySee>>);
 
@@ -65,7 +65,7 @@ impl TopicAccess {
 #[derive(Clone, Debug)]
 pub struct DescribeConsumerGroup(pub GroupId);
 
-/// A consumer group as tools show it.
+/// The description of a consumer group for admin tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerGroupDescription {
     pub state: GroupState,
@@ -75,13 +75,13 @@ pub struct ConsumerGroupDescription {
     pub members: Vec<ConsumerMemberDescription>,
 }
 
-/// A member of a consumer group as tools show it.
+/// The description of a consumer group member for admin tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerMemberDescription {
     pub member_id: MemberId,
     pub facts: Arc<ConsumerMemberValue>,
     pub epoch: i32,
-    /// With what it has yet to give back.
+    /// Includes the partitions that the member has yet to revoke.
     pub assigned: PartitionsByTopic,
     pub target: PartitionsByTopic,
 }

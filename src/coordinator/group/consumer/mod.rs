@@ -1,15 +1,16 @@
-//! A consumer group (KIP-848): the coordinator assigns the partitions, and every member reaches its part by heartbeats
-//! of its own.
+//! A consumer group (KIP-848): the coordinator assigns the partitions, and each member converges on its target
+//! assignment through its own heartbeats.
 //!
 //! ```text
 //!  a subscription or a topic changes ──► group epoch + 1
 //!  the next heartbeat               ──► targets for all members (`assignors`), assignment epoch = group epoch
-//!  heartbeats of each member        ──► it gives back, then gets (`member`), member epoch = assignment epoch
+//!  heartbeats of each member        ──► it revokes, then acquires (`member`), member epoch = assignment epoch
 //! ```
 //!
-//! Invariants: a partition is held by one member at most, be it assigned or about to be given back: `owners` says by
-//! which. All of this is hard state, but for [`ConsumerSoft`]. Everything that is derived from records (`owners` and
-//! the counts of wishes) is changed with them only.
+//! Invariants: a partition is held by at most one member, whether it is assigned or pending revocation, and `owners`
+//! records that member. All of this is hard (persisted) state, except for [`ConsumerSoft`]. State that is derived from
+//! records (`owners`, and the counts of subscriptions and assignor preferences) changes only together with those
+//! records.
 
 mod assignors;
 mod classic_members;
@@ -50,19 +51,19 @@ pub(super) type ConsumerGroup = ModernGroup<ConsumerKind>;
 /// Collects the changes of one decision about a consumer group.
 pub(super) type ConsumerUpdate<'a> = ModernUpdate<'a, ConsumerKind>;
 
-/// What the leader of the shard knows, and the next one finds out again.
+/// In-memory state of the shard's leader, which the next leader rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct ConsumerSoft {
-    /// The offset of the metadata log at which the topics of the group were last looked at.
+    /// The metadata log offset at which the group's topics were last checked.
     checked_at: Offset,
-    /// The same for its regular expressions, and when that was.
+    /// The metadata log offset at which the group's regular expressions were last resolved, and the time of that scan.
     scanned_at: Offset,
     scanned_ms: WallMillis,
-    /// Members of the classic protocol that were told to join again, and have not.
+    /// Members of the classic protocol that were told to rejoin and have not done so yet.
     rejoining: OrdSet<MemberId>,
 }
 
-/// What only a consumer group has.
+/// The state that is specific to consumer groups.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct ConsumerKind {
     regexes: OrdMap<Arc<str>, Arc<RegexValue>>,
@@ -72,7 +73,7 @@ pub(super) struct ConsumerKind {
     subscribers: OrdMap<TopicName, usize>,
     /// How many members subscribe by each regular expression.
     regex_users: OrdMap<Arc<str>, usize>,
-    /// How many members ask for each assignor.
+    /// How many members prefer each assignor.
     assignor_votes: OrdMap<Arc<str>, usize>,
     soft: ConsumerSoft,
 }
@@ -116,7 +117,7 @@ impl ConsumerGroup {
         self.own.subscribers.keys().chain(by_regex.flat_map(|resolved| &resolved.topics)).cloned().collect()
     }
 
-    /// Refuses a commit that comes neither from a member nor from outside of an empty group.
+    /// Rejects a commit unless it comes from a member, or from a non-member while the group is empty.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<Option<i32>, ErrorCode> {
         let is_named = !request.member_id.is_empty() || request.instance_id.is_some();
         if request.generation < 0 && (self.members.is_empty() || request.transaction.is_some() && !is_named) {
@@ -135,7 +136,8 @@ impl ConsumerGroup {
         if request.generation > progress.epoch {
             return Err(stale);
         }
-        // The client may not have heard of the newest epoch. What it has had since before it may commit.
+        // The client may not have received the newest epoch. It may still commit for partitions that it has owned since
+        // the epoch in its request.
         let is_older = request.generation < progress.epoch;
         let had = |partition| {
             let since = progress.assigned.get(&partition).or_else(|| progress.revoking.get(&partition));
@@ -147,7 +149,7 @@ impl ConsumerGroup {
         if is_older && !partitions.into_iter().all(had) { Err(stale) } else { Ok(None) }
     }
 
-    /// The group without what its leader alone knows.
+    /// Returns the group without the soft state that only the shard's leader has.
     #[cfg(test)]
     pub(super) fn hard(&self) -> ConsumerGroup {
         let mut hard = self.clone();
@@ -183,7 +185,7 @@ impl GroupKind for ConsumerKind {
                 Some(value) => drop(group.own.regexes.insert(regex.clone(), Arc::new(value.clone()))),
                 None => drop(group.own.regexes.remove(regex)),
             },
-            // The end of the group, and the records of other types.
+            // The group's tombstone, and the records of other group types.
             _ => {}
         }
     }

@@ -1,6 +1,7 @@
 //! The records of consumer groups in `__consumer_offsets`, byte for byte as Kafka 4.4 writes them.
 //!
-//! Invariants: as for all records of groups. A partition without an assignment epoch of its own has that of its member.
+//! Invariants: the same as for all group records. A partition without its own assignment epoch uses the epoch of its
+//! member.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::message::{NullableStruct, of_one_version, structure};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName, WallMillis};
 
 structure! {
-    /// A member of a group.
+    /// The key of a record about one group member.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct MemberKey {
         pub group: Arc<str>;
@@ -19,7 +20,7 @@ structure! {
 }
 
 structure! {
-    /// A regular expression that members of a group subscribe by.
+    /// The key of a record about a regular expression that members of a group subscribe with.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct RegexKey {
         pub group: Arc<str>;
@@ -38,7 +39,7 @@ structure! {
 }
 
 structure! {
-    /// A member as it describes itself (`ConsumerGroupMemberMetadataValue`).
+    /// The metadata that a member reports about itself (`ConsumerGroupMemberMetadataValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ConsumerMemberValue {
         pub instance_id: Option<Arc<str>>;
@@ -53,13 +54,13 @@ structure! {
         pub rebalance_timeout_ms: i32;
         /// The assignor that it prefers.
         pub assignor: Option<Arc<str>>;
-        /// Only of members that speak the classic protocol.
+        /// Present only for members that use the classic protocol.
         pub classic: NullableStruct<ClassicMemberMetadata> = NullableStruct(None), in 0.., tag 0;
     }
 }
 
 structure! {
-    /// What a member of the classic protocol said when it joined.
+    /// The metadata that a member of the classic protocol sent when it joined.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ClassicMemberMetadata {
         pub session_timeout_ms: i32;
@@ -82,7 +83,7 @@ structure! {
     pub struct TargetEpochValue {
         /// The group epoch that it was computed for.
         pub epoch: i32;
-        /// 0 if the next one need not wait.
+        /// The time of the computation; 0 if the next assignment does not have to wait.
         pub assigned_ms: WallMillis = 0, in 0.., tag 0;
     }
 }
@@ -92,13 +93,13 @@ structure! {
     pub struct TopicPartitionsValue {
         pub topic_id: TopicId;
         pub partitions: Vec<PartitionIndex>;
-        /// The epoch in which the member got each of them; none in a target.
+        /// The epoch in which each partition was assigned to the member; empty in a target assignment.
         pub assignment_epochs: Vec<i32> = Vec::<i32>::new(), in 0.., tag 0;
     }
 }
 
 structure! {
-    /// The target of one member (`ConsumerGroupTargetAssignmentMemberValue`).
+    /// The target assignment of one member (`ConsumerGroupTargetAssignmentMemberValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct TargetValue {
         pub partitions: Vec<TopicPartitionsValue>;
@@ -106,12 +107,12 @@ structure! {
 }
 
 structure! {
-    /// What one member has (`ConsumerGroupCurrentMemberAssignmentValue`).
+    /// The current assignment of one member (`ConsumerGroupCurrentMemberAssignmentValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct AssignmentValue {
         pub epoch: i32;
         pub previous_epoch: i32;
-        /// The number of a [`super::member::MemberState`].
+        /// The numeric code of a [`super::member::MemberState`].
         pub state: i8;
         pub assigned: Vec<TopicPartitionsValue>;
         pub revoking: Vec<TopicPartitionsValue>;
@@ -123,7 +124,7 @@ structure! {
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct RegexValue {
         pub topics: Vec<TopicName>;
-        /// The offset of the metadata log that they were looked up at.
+        /// The metadata log offset at which the topics were resolved.
         pub version: i64;
         pub resolved_ms: WallMillis;
     }

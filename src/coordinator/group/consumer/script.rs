@@ -1,8 +1,8 @@
-//! The lines about consumer groups in the scripts of `group/scripts/`.
+//! The consumer group commands of the test scripts in `group/scripts/`.
 //!
 //! | line | meaning |
 //! |---|---|
-//! | `topic t 4` | the topic has so many partitions from now on |
+//! | `topic t 4` | sets the topic's partition count |
 //! | `beat g m1 epoch=0 topics=t,u regex=t.* owned=t-0 instance=i assignor=range timeout=60s` | a heartbeat |
 //! | `describe-consumer g` | |
 
@@ -17,7 +17,7 @@ use crate::script_lines::{ScriptLine, duration};
 use ottla_base::ids::{BrokerId, KafkaUuid, TopicIdPartition};
 use ottla_image::{ClusterImage, MetadataRecord, PartitionRegistration};
 
-/// The image with a topic of this size.
+/// Returns a copy of the image in which the topic has this many partitions.
 pub fn with_topic(image: &ClusterImage, name: &str, partitions: i32) -> ClusterImage {
     let id = topic_id(name);
     let known = image.topics.by_id(id).map(|topic| topic.partitions.len() as i32);
@@ -40,7 +40,7 @@ pub fn with_topic(image: &ClusterImage, name: &str, partitions: i32) -> ClusterI
     image.replay(&records)
 }
 
-/// Topics of the scripts have their first letter as id.
+/// In scripts, the id of a topic is the first letter of its name.
 pub fn topic_id(name: &str) -> KafkaUuid {
     KafkaUuid(u128::from(name.as_bytes()[0]))
 }
@@ -51,7 +51,7 @@ fn owned(words: &ScriptLine<'_>) -> Option<PartitionSet> {
     Some(partition_ids(words.or("owned", "")))
 }
 
-/// `t-0,t-1`; `-` or nothing for none.
+/// Parses a partition list such as `t-0,t-1`. `-` or an empty string means no partitions.
 pub fn partition_ids(words: &str) -> PartitionSet {
     let partition = |word: &str| {
         let (topic, partition) = word.rsplit_once('-').expect("topic-partition");
@@ -60,7 +60,7 @@ pub fn partition_ids(words: &str) -> PartitionSet {
     words.split(',').filter(|word| !matches!(*word, "" | "-")).map(partition).collect()
 }
 
-/// The heartbeat that a line stands for.
+/// Parses a script line into a heartbeat request.
 pub fn heartbeat(words: &ScriptLine<'_>) -> ConsumerGroupHeartbeat {
     let joins = words.named("epoch") == Some("0");
     let usual_topics = (joins && words.named("regex").is_none()).then_some("t");
@@ -83,7 +83,7 @@ pub fn heartbeat(words: &ScriptLine<'_>) -> ConsumerGroupHeartbeat {
     }
 }
 
-/// Partitions as scripts name them.
+/// Formats partitions in the notation of the scripts.
 pub fn show_partitions(partitions: &PartitionsByTopic) -> String {
     let mut text = String::new();
     for (topic, partitions) in partitions {
@@ -93,7 +93,7 @@ pub fn show_partitions(partitions: &PartitionsByTopic) -> String {
     if text.is_empty() { " -".to_owned() } else { text }
 }
 
-/// Partitions of a record.
+/// Formats the partitions of a record.
 pub fn show_values(partitions: &[TopicPartitionsValue]) -> String {
     show_partitions(&by_topic(&partition_set(partitions)))
 }
@@ -107,7 +107,7 @@ fn show_progress(value: &AssignmentValue) -> String {
     text
 }
 
-/// A record of a consumer group; `None` for others.
+/// Formats a consumer group record; `None` for other records.
 pub fn show_record(record: &GroupRecord) -> Option<String> {
     Some(match record {
         _ if record.group_type() != Some(GroupType::Consumer) => return None,
@@ -141,13 +141,13 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
     })
 }
 
-/// The answer to a heartbeat.
+/// Formats a heartbeat response.
 pub fn show_alive(alive: &MemberAlive) -> String {
     let assigned = alive.assignment.as_ref().map_or_else(String::new, show_partitions);
     format!("alive {} epoch={}{assigned}", alive.member_id, alive.epoch)
 }
 
-/// A group as tools see it.
+/// Formats a group description.
 pub fn show_described(group: &ConsumerGroupDescription) -> String {
     let state = group.state.name();
     let assignor = &group.assignor;

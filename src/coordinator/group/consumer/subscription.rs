@@ -1,7 +1,7 @@
-//! What the members of a consumer group subscribe to, and how changes of topics reach the group (pure).
+//! The subscriptions of a consumer group's members, and how topic changes reach the group (pure).
 //!
-//! Invariants: regular expressions match whole names, with the syntax of RE2. Their topics are looked up when the first
-//! member uses them, and again while the cluster changes; a group keeps none that no member uses.
+//! Invariants: regular expressions use RE2 syntax and match whole names. An expression is resolved to topics when the
+//! first member uses it, and again as the cluster changes. A group keeps no expression that no member uses.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::pattern::{Alphabet, NamePattern};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicName;
 
-/// Shortest time between two looks at all topics for a group.
+/// The minimum interval between two scans of all topics for a group.
 const SCAN_INTERVAL_MS: i64 = 10_000;
-/// After this time they are looked at even if nothing seems to have changed: rights may have
+/// After this interval the topics are scanned even if nothing seems to have changed, because permissions may have
 /// (`group.consumer.regex.refresh.interval.ms`).
 const REFRESH_INTERVAL_MS: i64 = 600_000;
 
@@ -26,7 +26,7 @@ fn compiled(regex: &str) -> Result<NamePattern, ApiError> {
 }
 
 impl ConsumerUpdate<'_> {
-    /// Deletes what is known of regular expressions that no member uses any more.
+    /// Deletes the resolved topics of regular expressions that no member uses any more.
     pub(super) fn forget_unused_regexes(&mut self) {
         let unused = self.group.own.regexes.keys().filter(|regex| !self.group.own.regex_users.contains_key(*regex));
         for regex in unused.cloned().collect::<Vec<_>>() {
@@ -34,8 +34,8 @@ impl ConsumerUpdate<'_> {
         }
     }
 
-    /// Looks up the topics of the group's regular expressions, if that is due. `access` is that of the member whose
-    /// heartbeat this is.
+    /// Resolves the group's regular expressions to topics, if a scan is due. `access` holds the permissions of the
+    /// member that sent the heartbeat.
     pub(super) fn resolve_regexes(&mut self, access: &TopicAccess) -> Result<(), ApiError> {
         let now = self.context.now;
         let image = self.context.image;
@@ -51,7 +51,8 @@ impl ConsumerUpdate<'_> {
                 continue;
             }
             let pattern = match compiled(regex) {
-                // An earlier version has accepted it. Its members keep their topics, and the others are not refused.
+                // An earlier version accepted this expression. Its members keep their topics, and other members are not
+                // rejected.
                 Err(_) if before.is_some() => continue,
                 compiled => compiled?,
             };

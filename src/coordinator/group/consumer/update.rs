@@ -1,7 +1,7 @@
-//! What heartbeats, timers and members that leave change in a consumer group (pure).
+//! The changes that heartbeats, timers and departing members make to a consumer group (pure).
 //!
-//! Invariants: the group epoch rises at most once for each change of subscriptions or topics; targets are computed for
-//! the newest epoch only.
+//! Invariants: the group epoch increases at most once for each change of subscriptions or topics; target assignments
+//! are computed for the newest epoch only.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use ottla_base::ids::{TopicId, TopicIdPartition, TopicName};
 use ottla_config::Config;
 
 impl ConsumerUpdate<'_> {
-    /// The records that end a group without members.
+    /// Returns the tombstones that delete the group, if it has no members.
     pub(in crate::group) fn tombstones_if_empty(&self) -> Option<Vec<GroupRecord>> {
         self.group.members.is_empty().then(|| self.group.tombstones(&self.id))
     }
 
-    /// Stores what a member says of itself, if that is new. True if it subscribes to something else now.
+    /// Stores a member's metadata if it has changed. Returns true if the member's subscription has changed.
     pub(super) fn describe_member(&mut self, member_id: &MemberId, facts: ConsumerMemberValue) -> bool {
         let before = self.group.members.get(member_id).map(|member| member.facts.clone());
         if before.as_deref() == Some(&facts) {
@@ -37,7 +37,7 @@ impl ConsumerUpdate<'_> {
         has_changed
     }
 
-    /// Raises the epoch of the group if a subscription has changed, or a topic that the members subscribe to.
+    /// Increments the group epoch if a subscription or a subscribed topic has changed.
     pub(super) fn raise_epoch(&mut self, mut has_changed: bool) {
         let at = self.context.image.index.next_offset;
         if !has_changed && self.records.is_empty() && self.group.own.soft.checked_at == at {
@@ -53,12 +53,13 @@ impl ConsumerUpdate<'_> {
         }
     }
 
-    /// Computes the targets of all members if the group has a new epoch, and the last computation is long enough ago.
+    /// Computes the target assignments of all members if the group has a new epoch and the assignment interval has
+    /// elapsed.
     pub(super) fn assign(&mut self) {
         if !self.is_assignment_due(self.settings.consumer_assignment_interval_ms) {
             return;
         }
-        // Another broker may have assigned by one that this one does not offer.
+        // Another broker may have used an assignor that this broker does not offer.
         let assign: ConsumerAssignor =
             assignor(&self.group.assignor(self.context.config)).unwrap_or(assignors::uniform);
         let (members, topics) = self.assignor_input();
@@ -68,7 +69,7 @@ impl ConsumerUpdate<'_> {
     fn assignor_input(&self) -> (Vec<AssignorMember>, TopicSizes) {
         let image = self.context.image;
         let mut sizes = TopicSizes::new();
-        // Most members subscribe alike: they share a set.
+        // Most members have the same subscription, so they share one topic set.
         let mut known: BTreeMap<_, Arc<BTreeSet<TopicId>>> = BTreeMap::new();
         let mut members = Vec::with_capacity(self.group.members.len());
         for (member_id, member) in &self.group.members {
@@ -90,7 +91,7 @@ impl ConsumerUpdate<'_> {
         (members, sizes)
     }
 
-    /// Takes a member one step towards its target. True if its partitions have changed.
+    /// Moves a member one step towards its target assignment. Returns true if its partitions have changed.
     pub(super) fn reconcile(
         &mut self,
         member_id: &MemberId,
@@ -119,7 +120,7 @@ impl ConsumerUpdate<'_> {
         !progress.assigned.keys().eq(member.progress.assigned.keys())
     }
 
-    /// Takes members out for good: the others get their partitions.
+    /// Removes members permanently, so that their partitions are reassigned to the others.
     pub(in crate::group) fn fence_members(&mut self, member_ids: &[MemberId]) {
         if member_ids.is_empty() {
             return;
@@ -133,7 +134,7 @@ impl ConsumerUpdate<'_> {
         self.reset_interval_if_empty();
     }
 
-    /// A session, or the time to give partitions back, to join again or to sync has ended.
+    /// Handles the expiry of a session, revocation, rejoin or sync timeout.
     pub(in crate::group) fn expire(&mut self, timer: &GroupTimer) {
         let expired = self.note_expiry(timer);
         self.fence_members(expired.as_slice());
@@ -141,13 +142,13 @@ impl ConsumerUpdate<'_> {
 }
 
 impl ConsumerGroup {
-    /// The assignor that most members prefer; of two, the first by name.
+    /// The assignor that most members prefer. Ties are broken by name.
     pub(super) fn preferred_assignor(&self) -> Option<Arc<str>> {
         let most = self.own.assignor_votes.values().max()?;
         self.own.assignor_votes.iter().find(|(_, count)| *count == most).map(|(name, _)| name.clone())
     }
 
-    /// The assignor of the next targets.
+    /// The assignor that will compute the next target assignment.
     pub(in crate::group) fn assignor(&self, config: &Config) -> Arc<str> {
         let default = || config.broker().group_consumer_assignors.first().map_or("uniform", String::as_str).into();
         self.preferred_assignor().unwrap_or_else(default)
@@ -158,7 +159,7 @@ impl ConsumerGroup {
         self.members.get(member_id).is_some_and(|member| self.topics_of(&member.facts).next().is_some())
     }
 
-    /// The topics that a member subscribes to, by name or by a regular expression. A topic may come twice.
+    /// The topics that a member subscribes to, by name or by a regular expression. A topic may appear twice.
     pub(super) fn topics_of<'b>(&'b self, facts: &'b ConsumerMemberValue) -> impl Iterator<Item = &'b TopicName> {
         let resolved = facts.regex.as_ref().and_then(|regex| self.own.regexes.get(regex));
         facts.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics))

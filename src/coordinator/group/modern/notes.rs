@@ -1,6 +1,6 @@
-//! What an update of a group whose coordinator assigns notes about its rebalances (pure).
+//! The rebalance information that an update of a consumer, share or streams group records (pure).
 //!
-//! Invariant: a rebalance begins when the group epoch rises.
+//! Invariant: a rebalance begins when the group epoch increases.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::group::causes::{RebalanceCause, RebalanceNotes, RebalanceTrigger, Sig
 use crate::group::requests::{GroupTimer, GroupType, MemberId};
 
 impl<K: GroupKind> ModernUpdate<'_, K> {
-    /// Notes an event of a member that the group has.
+    /// Records an event of a current member of the group.
     pub(in crate::group) fn note(&mut self, cause: RebalanceCause, member_id: &MemberId, reason: Option<&Arc<str>>) {
         let Some(member) = self.group.members.get(member_id) else { return };
         let trigger = RebalanceTrigger {
@@ -24,8 +24,8 @@ impl<K: GroupKind> ModernUpdate<'_, K> {
         self.notes.push(trigger, reason, read.unwrap_or_default());
     }
 
-    /// Notes what a heartbeat changes, once the member's facts are stored. `epoch_before` is the member's, if the
-    /// group had it; `change` is what it says anew.
+    /// Records what a heartbeat changed, after the member's metadata has been stored. `epoch_before` is the member's
+    /// previous epoch, if it was already in the group; `change` is the change that the heartbeat reported.
     pub(in crate::group) fn note_heartbeat(
         &mut self,
         member_id: &MemberId,
@@ -47,7 +47,7 @@ impl<K: GroupKind> ModernUpdate<'_, K> {
         }
     }
 
-    /// The member that has to leave because this timer fired. Notes why.
+    /// Returns the member that has to be removed because this timer fired, and records the cause.
     pub(in crate::group) fn note_expiry(&mut self, timer: &GroupTimer) -> Option<MemberId> {
         let member_id = self.expired_member(timer)?;
         let has_left = K::epoch_of(&self.group.members.get(&member_id)?.progress) == LEAVING_STATIC;
@@ -62,7 +62,8 @@ impl<K: GroupKind> ModernUpdate<'_, K> {
         Some(member_id)
     }
 
-    /// The notes of the whole update. If the epoch rose and no member is the reason, the topics or settings are.
+    /// Takes the notes of the whole update. If the epoch increased and no member caused it, the cause is a change of
+    /// topics or settings.
     pub(in crate::group) fn take_notes(&mut self) -> RebalanceNotes {
         let mut notes = std::mem::take(&mut self.notes);
         let (epoch, metadata_hash) = self.began_with;

@@ -1,7 +1,8 @@
-//! One update of a group whose coordinator assigns: members join, are replaced, get targets and leave (pure).
+//! One update of a consumer, share or streams group: members join, are replaced, receive target assignments and leave
+//! (pure).
 //!
-//! Invariant: an update changes its own copy of the group by the records that it writes, as the replay does. The texts
-//! of errors are Kafka's, because clients log them.
+//! Invariant: an update changes its own copy of the group through the records that it writes, as replay does. The error
+//! messages match Kafka's, because clients log them.
 
 use super::{GroupKind, LEAVING_STATIC, MemberOf, ModernGroup};
 use crate::group::causes::{RebalanceCause, RebalanceNotes};
@@ -15,21 +16,22 @@ use crate::shard::{DecisionContext, RequestId, TimerChange};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::GroupSettings;
 
-/// Collects the changes of one decision about a group: its next state, records, answers and timers.
+/// Collects the changes of one decision about a group: its next state, records, responses and timers.
 pub(in crate::group) struct ModernUpdate<'a, K: GroupKind> {
     pub(in crate::group) context: DecisionContext<'a>,
     pub(in crate::group) id: GroupId,
     pub(in crate::group) settings: GroupSettings,
-    /// The state before the first record. It is computed only then, because that visits every member.
+    /// The group's state before the first record. It is computed only when that record is written, because the
+    /// computation visits every member.
     pub(in crate::group) was: Option<GroupState>,
-    /// The group as it will be.
+    /// The group as it will be after the update.
     pub(in crate::group) group: ModernGroup<K>,
-    /// The group is a classic one from now on.
+    /// Set if this update converts the group to a classic group.
     pub(in crate::group) downgraded: Option<ClassicUpdate>,
     pub(in crate::group) records: Vec<GroupRecord>,
     pub(in crate::group) answers: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
     pub(in crate::group) timers: Vec<TimerChange<GroupTimer>>,
-    /// What the journal does not keep has changed.
+    /// True if soft state, which the journal does not store, has changed.
     pub(in crate::group) has_changed: bool,
     pub(in crate::group) notes: RebalanceNotes,
     /// The group epoch and the hash of the topics before the update.
@@ -60,7 +62,7 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         }
     }
 
-    /// Changes the group by one record.
+    /// Applies one record to the group, and adds it to the records to append.
     pub(in crate::group) fn write(&mut self, record: GroupRecord) {
         self.was.get_or_insert_with(|| self.group.state());
         self.group.replay(&record);
@@ -71,13 +73,13 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         MemberKey { group: self.id.clone(), member_id: member_id.clone() }
     }
 
-    /// The member of this id, or the error that says there is none.
+    /// Returns the member with this id, or the error for an unknown member.
     pub(in crate::group) fn known_member(&self, member_id: &str) -> Result<&MemberOf<K>, ApiError> {
         let message = || format!("Member {member_id} is not a member of group {}.", self.id);
         self.group.member(member_id).map_err(|code| ApiError::new(code, message()))
     }
 
-    /// Refuses a new member of a group that has `size_max` members.
+    /// Rejects a new member if the group already has `size_max` members.
     pub(in crate::group) fn check_size(
         &self,
         member_id: &MemberId,
@@ -93,7 +95,8 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
-    /// The error of a member that names `epoch` and has `known`. `more` continues the first sentence.
+    /// The error for a member that sent `epoch` while its stored epoch is `known`. `more` is appended to the first
+    /// sentence of the message.
     pub(in crate::group) fn fenced(epoch: i32, known: i32, more: &str) -> ApiError {
         let group_type = K::TYPE.name();
         let differs = if epoch > known { "greater" } else { "smaller" };
@@ -104,7 +107,7 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         ApiError::new(ErrorCode::FencedMemberEpoch, message)
     }
 
-    /// Refuses a member that names an instance which is unknown, or which another member has.
+    /// Rejects a member whose instance id is unknown or belongs to another member.
     pub(in crate::group) fn check_instance(
         &self,
         member_id: &MemberId,
@@ -122,8 +125,9 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         }
     }
 
-    /// A static member that joins takes the place of the member that has its instance, if there is one: its facts, its
-    /// target, and the progress that `inherit` returns. `None` from `inherit` means that this member has not left.
+    /// Lets a joining static member replace the member with the same instance id, if there is one. It inherits that
+    /// member's metadata, its target assignment, and the progress that `inherit` returns. `inherit` returns `None` if
+    /// the existing member has not left.
     pub(in crate::group) fn take_over(
         &mut self,
         member_id: &MemberId,
@@ -136,7 +140,7 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         let before = self.group.member(owner)?;
         let Some(progress) = inherit(before) else {
             if owner == member_id {
-                // It repeats its join, because the response was lost.
+                // The member is retrying its join because the response was lost.
                 return Ok(());
             }
             let message = format!(
@@ -158,12 +162,12 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         Ok(())
     }
 
-    /// Stores what a member has.
+    /// Stores a member's current assignment.
     pub(in crate::group) fn set_progress(&mut self, member_id: &MemberId, progress: &K::Progress) {
         self.write(K::progress_record(self.key(member_id), Some(progress)));
     }
 
-    /// Stores a member's next step towards its target, and starts or ends its time to revoke.
+    /// Stores a member's next step towards its target, and starts or cancels its revocation timer.
     pub(in crate::group) fn advance(&mut self, member_id: &MemberId, progress: &K::Progress) {
         let timeout_ms = |group: &ModernGroup<K>| group.members.get(member_id).and_then(K::revocation_timeout_ms);
         let was_revoking = timeout_ms(&self.group).is_some();
@@ -179,7 +183,7 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         }
     }
 
-    /// Starts the session of a member anew.
+    /// Restarts a member's session timer.
     pub(in crate::group) fn start_session(&mut self, member_id: &MemberId) {
         let Some(member) = self.group.members.get(member_id) else { return };
         let deadline = after(self.context.now, K::session_timeout_ms(member, &self.settings));
@@ -231,7 +235,8 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         self.group.own.forget(member_id);
     }
 
-    /// Once the last member has left, the next first member need not wait for the assignment interval.
+    /// Resets the assignment interval once the last member has left, so that the next member to join does not have to
+    /// wait for it.
     pub(in crate::group) fn reset_interval_if_empty(&mut self) {
         if self.group.members.is_empty() {
             let value = TargetEpochValue { epoch: self.group.epoch, assigned_ms: 0 };

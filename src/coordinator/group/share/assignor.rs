@@ -1,7 +1,7 @@
-//! The assignor `simple` of share groups: several members may read a partition (pure).
+//! The `simple` assignor of share groups, in which several members may read the same partition (pure).
 //!
-//! Invariants: every partition of a subscribed topic has a member, and no member is without partitions while it can
-//! have one. The same input gives the same output, and members keep what they can.
+//! Invariants: every partition of a subscribed topic is assigned to a member, and every member that can have a
+//! partition gets one. The same input gives the same output, and members keep their previous partitions where possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use std::sync::Arc;
 use crate::group::partitions::PartitionSet;
 use ottla_base::ids::{TopicId, TopicIdPartition};
 
-/// A member as the assignor sees it.
+/// The assignor's input for one member.
 pub struct ShareAssignorMember {
     pub topics: Arc<BTreeSet<TopicId>>,
-    /// Its last target.
+    /// The member's previous target assignment.
     pub before: Arc<PartitionSet>,
 }
 
-/// The targets of the members, in their order. `partitions` are those that can be read.
+/// Returns the target assignments, in the order of `members`. `partitions` are the partitions that can be read.
 pub fn simple(members: &[ShareAssignorMember], partitions: &PartitionSet) -> Vec<PartitionSet> {
     let Some((first, others)) = members.split_first() else { return Vec::new() };
     let everyone: Vec<usize> = (0..members.len()).collect();
@@ -36,7 +36,7 @@ pub fn simple(members: &[ShareAssignorMember], partitions: &PartitionSet) -> Vec
     targets
 }
 
-/// Gives `partitions` to the members at the places `subscribers`.
+/// Distributes `partitions` among the members at the indexes in `subscribers`.
 fn share_out(
     members: &[ShareAssignorMember],
     subscribers: &[usize],
@@ -46,7 +46,7 @@ fn share_out(
     if subscribers.is_empty() || partitions.is_empty() {
         return;
     }
-    // Members for each partition, and partitions for each member.
+    // Compute the number of members per partition, and of partitions per member.
     let sharing = subscribers.len().div_ceil(partitions.len());
     let until = |place: usize| (place * sharing * partitions.len()).div_ceil(subscribers.len());
     let mut rooms: Vec<usize> = (0..subscribers.len()).map(|place| until(place + 1) - until(place)).collect();

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat: how members join a share group, stay in it and leave it (pure).
 //!
-//! Invariants: a partition is assigned once the share coordinator keeps state of it; a heartbeat finds those that it
-//! has to be asked for. The sentences are Kafka's, because clients log them.
+//! Invariants: a partition is assigned only once the share coordinator has initialized its state; heartbeats detect the
+//! partitions that still need initialization. The error messages match Kafka's, because clients log them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,13 +19,14 @@ use crate::message::STRING_BYTES_MAX;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName};
 
-/// The longest member id that Kafka takes.
+/// The maximum member id length that Kafka accepts.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
-/// After this time the share coordinator is asked again (`group.share.initialize.retry.interval.ms`).
+/// The interval after which an initialization request to the share coordinator is retried
+/// (`group.share.initialize.retry.interval.ms`).
 const RETRY_INTERVAL_MS: i64 = 30_000;
 
 impl ShareGroupHeartbeat {
-    /// Refuses what no member may say.
+    /// Rejects a request that is invalid regardless of the group's state.
     pub(in crate::group) fn check(&self) -> Result<(), ApiError> {
         let refused = if is_blank(&self.member_id) {
             "MemberId can't be empty."
@@ -63,7 +64,7 @@ impl ShareGroupHeartbeat {
 }
 
 impl ShareUpdate<'_> {
-    /// Decides a heartbeat.
+    /// Handles a heartbeat.
     pub(in crate::group) fn heartbeat(&mut self, request: &ShareGroupHeartbeat) -> Result<ShareMemberAlive, ApiError> {
         let member_id = &request.member_id;
         let before = self.group.members.get(member_id).cloned();
@@ -105,7 +106,7 @@ impl ShareUpdate<'_> {
         })
     }
 
-    /// Refuses a member that names neither its epoch nor the one before.
+    /// Rejects a member that sends neither its current epoch nor its previous one.
     fn check_epoch(&self, member_id: &MemberId, epoch: i32) -> Result<(), ApiError> {
         let ShareProgress { epoch: known, previous_epoch: previous, .. } = *self.known_member(member_id)?.progress;
         if epoch == known || epoch == previous {
@@ -115,7 +116,7 @@ impl ShareUpdate<'_> {
         Err(Self::fenced(epoch, known, if epoch < known { &more } else { "" }))
     }
 
-    /// Finds subscribed partitions that the share coordinator keeps no state of, and was not asked for lately.
+    /// Finds subscribed partitions that have no state in the share coordinator and no recent initialization request.
     fn initialize_missing(&mut self) -> Option<ShareInitialization> {
         let now = self.context.now;
         let image = self.context.image;
@@ -124,7 +125,7 @@ impl ShareUpdate<'_> {
         let mut missing = BTreeMap::new();
         let mut names = BTreeMap::new();
         for topic in self.group.subscribed_topics().iter().filter_map(|name| image.topics.by_name(name)) {
-            // What was written before a new partition was noticed belongs to the group, too.
+            // The group must also read records that were written to a new partition before it was noticed.
             let start = if known_topics.contains(&topic.id) { 0 } else { -1 };
             for partition in 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX) {
                 let partition = TopicIdPartition { topic: topic.id, partition };
@@ -145,7 +146,7 @@ impl ShareUpdate<'_> {
         Some(ShareInitialization { group: self.id.clone(), state_epoch: self.group.epoch, partitions: missing })
     }
 
-    /// Notes that the share coordinator is being asked to keep state of partitions.
+    /// Records that the share coordinator is being asked to initialize state for these partitions.
     pub(super) fn begin_sharing(
         &mut self,
         partitions: &BTreeMap<TopicIdPartition, Offset>,
@@ -173,7 +174,7 @@ impl ShareUpdate<'_> {
         self.has_changed = true;
     }
 
-    /// Raises the epoch of the group if a subscription has changed, a topic, or which partitions can be assigned.
+    /// Increments the group epoch if a subscription, a topic, or the set of assignable partitions has changed.
     pub(super) fn raise_epoch(&mut self, mut has_changed: bool) {
         let at = self.context.image.index.next_offset;
         let is_settled = self.group.epoch == self.group.assignment_epoch;
@@ -211,7 +212,8 @@ impl ShareUpdate<'_> {
             .collect()
     }
 
-    /// Computes the targets of all members if the group has a new epoch, and the last computation is long enough ago.
+    /// Computes the target assignments of all members if the group has a new epoch and the assignment interval has
+    /// elapsed.
     fn assign(&mut self) {
         if !self.is_assignment_due(self.settings.share_assignment_interval_ms) {
             return;
@@ -229,8 +231,9 @@ impl ShareUpdate<'_> {
         self.set_targets(targets);
     }
 
-    /// Gives a member its whole target: nothing has to be given back first. While a next target is due, partitions of
-    /// deleted topics go already. True if its partitions have changed.
+    /// Gives a member its whole target assignment at once, because nothing has to be revoked first. Partitions of
+    /// deleted topics are removed even while a new target is still pending. Returns true if the member's partitions
+    /// have changed.
     fn take_target(&mut self, member_id: &MemberId, has_new_topics: bool) -> bool {
         let group = &self.group;
         let Some(member) = group.members.get(member_id).cloned() else { return false };
@@ -251,7 +254,7 @@ impl ShareUpdate<'_> {
         has_moved
     }
 
-    /// A member leaves, or its session has ended.
+    /// Removes a member that has left or whose session has expired.
     pub(in crate::group) fn fence_member(&mut self, member_id: &MemberId) {
         self.remove_member(member_id);
         self.raise_epoch(true);

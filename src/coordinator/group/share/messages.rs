@@ -1,4 +1,4 @@
-//! The requests about share groups, and their answers.
+//! The requests and responses for share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::group::partitions::{PartitionSet, PartitionsByTopic};
 use crate::group::requests::{GroupId, GroupState, MemberId};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName};
 
-/// ShareGroupHeartbeat. What is `None` has not changed since the last one.
+/// A ShareGroupHeartbeat request. A field that is `None` has not changed since the previous heartbeat.
 #[derive(Clone, Debug)]
 pub struct ShareGroupHeartbeat {
     pub group: GroupId,
@@ -21,51 +21,51 @@ pub struct ShareGroupHeartbeat {
     pub topics: Option<Vec<TopicName>>,
 }
 
-/// The answer to a heartbeat of a member.
+/// The response to a member's heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareMemberAlive {
     pub member_id: MemberId,
     pub epoch: i32,
-    /// 0 for a member that leaves.
+    /// 0 for a member that is leaving.
     pub heartbeat_interval_ms: i32,
-    /// The partitions that the member is to read now; `None` if it knows them.
+    /// The member's current assignment; `None` if the member already knows it.
     pub assignment: Option<PartitionsByTopic>,
-    /// What the share coordinator is to begin with.
+    /// The partitions that the share coordinator must initialize.
     pub initialization: Option<ShareInitialization>,
 }
 
-/// Partitions that the share coordinator is to keep state of.
+/// Partitions for which the share coordinator must initialize state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareInitialization {
     pub group: GroupId,
     pub state_epoch: i32,
-    /// Where each begins; -1 leaves it to `share.auto.offset.reset`.
+    /// The start offset of each partition; -1 defers to `share.auto.offset.reset`.
     pub partitions: BTreeMap<TopicIdPartition, Offset>,
 }
 
-/// What the share coordinator has answered to a [`ShareInitialization`] or a [`ShareDeletion`].
+/// The share coordinator's response to a [`ShareInitialization`] or a [`ShareDeletion`].
 #[derive(Clone, Debug)]
 pub struct SharedPartitionsChanged {
     pub group: GroupId,
     pub initialized: PartitionSet,
-    /// They are asked for again by a later heartbeat.
+    /// Partitions whose initialization failed. A later heartbeat retries them.
     pub failed: PartitionSet,
-    /// Topics whose state is gone.
+    /// Topics whose state was deleted.
     pub deleted: BTreeSet<TopicId>,
 }
 
-/// The partitions of a share group with state, for DescribeShareGroupOffsets; of an unknown group none.
+/// Lists the partitions for which a share group has state, for DescribeShareGroupOffsets. An unknown group has none.
 #[derive(Clone, Debug)]
 pub struct ListSharedPartitions(pub GroupId);
 
-/// AlterShareGroupOffsets: the group reads these partitions from these offsets on.
+/// AlterShareGroupOffsets: sets the offsets from which the group reads these partitions.
 #[derive(Clone, Debug)]
 pub struct SetShareOffsets {
     pub group: GroupId,
     pub offsets: BTreeMap<TopicIdPartition, Offset>,
 }
 
-/// The state of topics, or of the whole group, is to be deleted.
+/// Starts deleting the share state of some topics, or of the whole group.
 #[derive(Clone, Debug)]
 pub struct BeginShareDeletion {
     pub group: GroupId,
@@ -73,7 +73,7 @@ pub struct BeginShareDeletion {
     pub topics: Option<BTreeSet<TopicId>>,
 }
 
-/// The state that the share coordinator is to delete.
+/// The state that the share coordinator must delete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareDeletion {
     pub partitions: PartitionSet,
@@ -83,7 +83,7 @@ pub struct ShareDeletion {
 #[derive(Clone, Debug)]
 pub struct DescribeShareGroup(pub GroupId);
 
-/// A share group as tools show it.
+/// The description of a share group for admin tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareGroupDescription {
     pub state: GroupState,
@@ -92,7 +92,7 @@ pub struct ShareGroupDescription {
     pub members: Vec<ShareMemberDescription>,
 }
 
-/// A member of a share group as tools show it.
+/// The description of a share group member for admin tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareMemberDescription {
     pub member_id: MemberId,

@@ -1,10 +1,10 @@
 //! A share group (KIP-932): its members read the same partitions together, and acknowledge each record.
 //!
-//! The coordinator only says which member reads which partitions. Several members may read one, so that none has to
-//! give anything back first. What was delivered is state of the share coordinator, partition by partition: `shared`
-//! lists the partitions that it has been asked to keep state of, and only those can be assigned.
+//! The group coordinator only decides which member reads which partitions. Several members may read the same partition,
+//! so nothing has to be revoked first. The share coordinator keeps the delivery state of each partition. `shared` lists
+//! the partitions for which it has been asked to keep state, and only those can be assigned.
 //!
-//! Invariants: a group without members stays until it is deleted. All of this is hard state, but for
+//! Invariants: a group without members exists until it is deleted. All of this is hard (persisted) state, except for
 //! [`ShareSoft`].
 
 mod assignor;
@@ -38,12 +38,13 @@ type ShareMember = ModernMember<ShareMemberValue, ShareProgress>;
 /// Collects the changes of one decision about a share group.
 pub(super) type ShareUpdate<'a> = ModernUpdate<'a, ShareKind>;
 
-/// What the leader of the shard knows, and the next one finds out again.
+/// In-memory state of the shard's leader, which the next leader rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct ShareSoft {
-    /// The offset of the metadata log at which the topics of the group were last looked at.
+    /// The metadata log offset at which the group's topics were last checked.
     checked_at: Offset,
-    /// When the share coordinator was asked for each partition that is not initialized yet, and where it begins.
+    /// For each partition that is not initialized yet, the time of the request to the share coordinator, and the start
+    /// offset.
     asked: BTreeMap<TopicIdPartition, (WallMillis, Offset)>,
 }
 
@@ -91,7 +92,7 @@ impl SharedPartitions {
     }
 }
 
-/// What a member reads.
+/// A member's current assignment and epochs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ShareProgress {
     epoch: i32,
@@ -111,7 +112,7 @@ impl ShareProgress {
     }
 }
 
-/// What only a share group has.
+/// The state that is specific to share groups.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct ShareKind {
     shared: Arc<SharedPartitions>,
@@ -124,7 +125,7 @@ impl ShareGroup {
         self.members.values().flat_map(|member| &member.facts.topics).cloned().collect()
     }
 
-    /// The group without what its leader alone knows.
+    /// Returns the group without the soft state that only the shard's leader has.
     #[cfg(test)]
     pub(super) fn hard(&self) -> ShareGroup {
         let mut hard = self.clone();
@@ -158,7 +159,7 @@ impl GroupKind for ShareKind {
             GroupRecord::SharedPartitions(_, value) => {
                 group.own.shared = Arc::new(value.as_ref().map_or_else(Default::default, SharedPartitions::from_value));
             }
-            // The end of the group, and the records of other types.
+            // The group's tombstone, and the records of other group types.
             _ => {}
         }
     }

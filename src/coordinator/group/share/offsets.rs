@@ -1,11 +1,11 @@
-//! What tools and the share coordinator have to do with a share group (pure).
+//! The operations on a share group that come from admin tools and from the share coordinator (pure).
 //!
 //! ```text
-//!  heartbeat ──► initializing ──► the share coordinator keeps state ──► initialized ──► deleting ──► gone
+//!  heartbeat ──► initializing ──► the share coordinator keeps state ──► initialized ──► deleting ──► deleted
 //! ```
 //!
-//! Invariant: a step at the share coordinator is written here before it is asked for, and again when it has answered.
-//! So a step that a failure interrupts is seen and repeated.
+//! Invariant: each step at the share coordinator is recorded here before it is requested, and again after the response.
+//! A step that a failure interrupts is therefore detected and retried.
 
 use std::collections::BTreeSet;
 
@@ -45,8 +45,8 @@ impl ShareGroup {
         self.own.shared.initialized.iter().map(partition).collect()
     }
 
-    /// The record after the deletion of topics, of which the share coordinator drops its state by itself; `None` if
-    /// nothing changes.
+    /// Returns the record that removes deleted topics from the group, or `None` if nothing changes. The share
+    /// coordinator drops its own state for those topics by itself.
     pub(in crate::group) fn without_topics(&self, id: &GroupId, topics: &BTreeSet<TopicId>) -> Option<GroupRecord> {
         let mut shared = (*self.own.shared).clone();
         shared.initialized.retain(|partition| !topics.contains(&partition.topic));
@@ -65,11 +65,11 @@ impl ShareUpdate<'_> {
         }
     }
 
-    /// The share coordinator has answered.
+    /// Applies the share coordinator's response.
     pub(in crate::group) fn partitions_changed(&mut self, change: &SharedPartitionsChanged) {
         let mut shared = (*self.group.own.shared).clone();
         for partition in &change.initialized {
-            // A deletion may have overtaken it.
+            // A deletion may have overtaken the initialization.
             if shared.initializing.remove(partition) {
                 shared.initialized.insert(*partition);
             }
@@ -77,7 +77,7 @@ impl ShareUpdate<'_> {
         }
         for partition in &change.failed {
             shared.initializing.remove(partition);
-            // The next heartbeat asks again.
+            // The next heartbeat retries the initialization.
             if let Some((requested_ms, _)) = self.group.own.soft.asked.get_mut(partition) {
                 *requested_ms = 0;
             }
@@ -91,7 +91,7 @@ impl ShareUpdate<'_> {
         self.check_empty()?;
         let name = |topic: TopicId| Some((topic, self.context.image.topics.by_id(topic)?.name.clone()));
         let names = request.offsets.keys().filter_map(|partition| name(partition.topic)).collect();
-        // A higher epoch than that of the state before: the leaders of the partitions drop what they know.
+        // The epoch must be higher than that of the previous state, so that partition leaders drop their cached state.
         self.raise_epoch(true);
         self.begin_sharing(&request.offsets, names);
         let group = self.id.clone();
@@ -109,7 +109,7 @@ impl ShareUpdate<'_> {
         let is_meant = |partition: &TopicIdPartition| topics.is_none_or(|topics| topics.contains(&partition.topic));
         let mut partitions: PartitionSet =
             shared.initialized.iter().chain(&shared.initializing).copied().filter(is_meant).collect();
-        // A deletion that was interrupted is finished, too; of its partitions only the topic is known.
+        // Also finish any interrupted deletion. Only its topics are known, not its partitions.
         for topic in shared.deleting.iter().filter(|topic| topics.is_none_or(|topics| topics.contains(*topic))) {
             let size = self.context.image.topics.by_id(*topic).map_or(0, |topic| topic.partitions.len());
             let of_topic = (0..).take(size).map(|partition| TopicIdPartition { topic: *topic, partition });

@@ -7,7 +7,7 @@ use crate::message::{of_one_version, structure};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
 
 structure! {
-    /// A member as it describes itself (`ShareGroupMemberMetadataValue`).
+    /// The metadata that a member reports about itself (`ShareGroupMemberMetadataValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ShareMemberValue {
         pub rack_id: Option<Arc<str>>;
@@ -28,7 +28,7 @@ structure! {
 }
 
 structure! {
-    /// What one member has (`ShareGroupCurrentMemberAssignmentValue`).
+    /// The current assignment of one member (`ShareGroupCurrentMemberAssignmentValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct ShareAssignmentValue {
         pub epoch: i32;
@@ -59,11 +59,11 @@ structure! {
 }
 
 structure! {
-    /// The partitions that the share coordinator keeps state of for the group
+    /// The partitions for which the share coordinator keeps the group's state
     /// (`ShareGroupStatePartitionMetadataValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct SharedPartitionsValue {
-        /// Those that the share coordinator was asked to begin with.
+        /// The partitions that the share coordinator was asked to initialize.
         pub initializing: Vec<SharedTopicValue>;
         pub initialized: Vec<SharedTopicValue>;
         pub deleting: Vec<DeletingTopicValue>;

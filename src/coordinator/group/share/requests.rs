@@ -1,4 +1,4 @@
-//! The requests to share groups, as the shard decides them (pure).
+//! The shard's handlers for share group requests (pure).
 
 use super::messages::{BeginShareDeletion, SetShareOffsets, ShareGroupHeartbeat, SharedPartitionsChanged};
 use super::{ShareGroup, ShareUpdate};
@@ -19,7 +19,7 @@ impl GroupShard {
         }
     }
 
-    /// Begins an update of a share group, which may be a new one if `creates`.
+    /// Starts an update of a share group. If `creates` is true, a missing group is created.
     fn share_update<'a>(
         &self,
         context: &DecisionContext<'a>,

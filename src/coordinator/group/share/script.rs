@@ -1,10 +1,10 @@
-//! The lines about share groups in the scripts of `group/scripts/`.
+//! The share group commands of the test scripts in `group/scripts/`.
 //!
 //! | line | meaning |
 //! |---|---|
 //! | `share g m1 epoch=0 topics=t,u` | a heartbeat |
-//! | `shared g t-0,t-1` · `unshared g t-0` | the share coordinator keeps state of the partitions, or refused to |
-//! | `share-offsets g t-0@5` · `unshare g t` · `unshare g` | new offsets; the state of a topic or of all is deleted |
+//! | `shared g t-0,t-1` · `unshared g t-0` | the share coordinator initialized the partitions, or rejected them |
+//! | `share-offsets g t-0@5` · `unshare g t` · `unshare g` | sets offsets; deletes the state of one topic or of all |
 //! | `describe-share g` · `list-shared g` | |
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use crate::group::record::GroupRecord;
 use crate::group::table::{GroupRequest, GroupResponse};
 use crate::script_lines::ScriptLine;
 
-/// The request that a line stands for; `None` for other lines.
+/// Parses a script line into a share group request; `None` for other lines.
 pub fn request(words: &ScriptLine<'_>) -> Option<GroupRequest> {
     let group = || words.at(0).into();
     let partitions = || partition_ids(words.plain.get(1).copied().unwrap_or_default());
@@ -57,7 +57,7 @@ pub fn request(words: &ScriptLine<'_>) -> Option<GroupRequest> {
     })
 }
 
-/// A record of a share group; `None` for others.
+/// Formats a share group record; `None` for other records.
 pub fn show_record(record: &GroupRecord) -> Option<String> {
     let group = record.group();
     Some(match record {
@@ -93,7 +93,7 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
     })
 }
 
-/// The answer of a share group; `None` for others.
+/// Formats a share group response; `None` for other responses.
 pub fn show_response(response: &GroupResponse) -> Option<String> {
     Some(match response {
         GroupResponse::ShareGroupHeartbeat(Ok(alive)) => {

@@ -1,7 +1,7 @@
-//! The assignor `sticky` of streams groups: tasks stay where their state is (pure).
+//! The `sticky` assignor of streams groups, which keeps tasks where their state is (pure).
 //!
-//! Invariants: every task is active at one member. A process holds a task once. The same input gives the same output:
-//! ties are decided by the order of process ids and member ids.
+//! Invariants: every task is active on exactly one member. A process holds at most one copy of a task. The same input
+//! gives the same output: ties are broken by the order of process ids and member ids.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,17 +11,18 @@ use super::tasks::{TaskId, TaskSet, Tasks};
 use super::topology::FittedTopology;
 use ottla_base::ids::Offset;
 
-/// A member as the assignor sees it.
+/// The assignor's input for one member.
 #[derive(Clone, Debug)]
 pub struct StreamsAssignorMember {
     pub process: Arc<str>,
-    /// What it has.
+    /// The member's current tasks.
     pub before: Tasks,
-    /// How far it has restored tasks, whether or not it has them.
+    /// The offset up to which the member has restored each task's state, whether or not the task is assigned to it.
     pub offsets: BTreeMap<TaskId, Offset>,
 }
 
-/// Hands out shares: a member that has its share leaves, and the others share what is left.
+/// Computes each member's fair share of tasks. A member that has reached its share drops out, and the others divide the
+/// rest.
 struct Share {
     tasks: usize,
     members: usize,
@@ -32,7 +33,7 @@ impl Share {
         self.tasks.div_ceil(self.members.max(1))
     }
 
-    /// A member has one more; true if it has its share now.
+    /// Called after a member has received another task. Returns true if it has now reached its share.
     fn is_reached(&mut self, count: usize) -> bool {
         let is_reached = count >= self.of_one();
         if is_reached {
@@ -43,7 +44,7 @@ impl Share {
     }
 }
 
-/// The assignment while it is made.
+/// The assignment under construction.
 struct StickyAssignment<'a> {
     members: &'a [StreamsAssignorMember],
     targets: Vec<Tasks>,
@@ -56,7 +57,7 @@ struct StickyAssignment<'a> {
     all: Share,
 }
 
-/// The targets of the members, in their order, with `standbys` copies of each task that has state.
+/// Returns the target assignments, in the order of `members`, with `standbys` standby replicas of each stateful task.
 pub fn sticky(members: &[StreamsAssignorMember], topology: &FittedTopology, standbys: usize) -> Vec<Tasks> {
     if members.is_empty() {
         return Vec::new();
@@ -94,7 +95,7 @@ impl StickyAssignment<'_> {
         self.targets[member].all().count()
     }
 
-    /// Compares processes by their tasks for each member, without fractions.
+    /// Compares the processes of two members by their number of tasks per member, using only integer arithmetic.
     fn is_less_loaded(&self, one: usize, other: usize) -> bool {
         let load = |member: usize| {
             let members = &self.processes[&self.members[member].process];
@@ -109,7 +110,8 @@ impl StickyAssignment<'_> {
         self.processes[process].iter().any(|member| self.targets[*member].all().any(|held| held == task))
     }
 
-    /// The members that have the task's state: those with a copy, then those that remember one, the newest first.
+    /// The members that have the task's state: first those with a standby or warm-up replica, then those that report an
+    /// offset for the task, highest offset first.
     fn with_state(&self, task: &TaskId) -> Vec<usize> {
         let has_copy = |index: &usize| {
             let before = &self.members[*index].before;
@@ -123,14 +125,14 @@ impl StickyAssignment<'_> {
         found
     }
 
-    /// Of `candidates` the first, unless a later one has less to do, and so has its process.
+    /// Picks the first of `candidates`, unless a later one has both fewer tasks and a less loaded process.
     fn best(&self, candidates: impl Iterator<Item = usize>) -> Option<usize> {
         candidates.reduce(|best, next| {
             if self.is_less_loaded(next, best) && self.count(next) < self.count(best) { next } else { best }
         })
     }
 
-    /// The least loaded process that `takes`, and in it the member with the fewest tasks.
+    /// Picks the member with the fewest tasks in the least loaded process that `takes` accepts.
     fn least_loaded(&self, takes: impl Fn(&Arc<str>) -> bool) -> Option<usize> {
         let fewest = |members: &Vec<usize>| members.iter().copied().min_by_key(|member| (self.count(*member), *member));
         let free =
@@ -210,7 +212,7 @@ impl StickyAssignment<'_> {
         open.sort();
         for (task, count) in open.into_iter().rev() {
             for _ in 0..count {
-                // With fewer processes than copies there are fewer copies.
+                // If there are too few processes, the task gets fewer standby replicas.
                 let Some(member) = self.least_loaded(|process| !self.has_task(process, &task)) else { break };
                 self.add_standby(member, task.clone());
             }

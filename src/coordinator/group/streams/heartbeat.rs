@@ -1,7 +1,8 @@
-//! StreamsGroupHeartbeat: how members join a streams group and get their tasks (pure).
+//! StreamsGroupHeartbeat: how members join a streams group and receive their tasks (pure).
 //!
-//! Invariants: a heartbeat raises the group epoch once at most. The answer always says what keeps the application from
-//! running, so that a client forgets what was so before. The sentences are Kafka's, because clients log them.
+//! Invariants: a heartbeat increments the group epoch at most once. The response always lists whatever prevents the
+//! application from running, so that the client discards its earlier statuses. The messages match Kafka's, because
+//! clients log them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, TopicName};
 
 impl StreamsGroupHeartbeat {
-    /// What the member says of itself, on top of what is known.
+    /// Merges the member metadata in this request with the previously stored metadata.
     fn facts(&self, before: Option<&StreamsMemberValue>) -> StreamsMemberValue {
         let endpoint = match (&self.endpoint, before) {
             (None, Some(before)) if self.epoch != 0 => before.endpoint.clone(),
@@ -55,7 +56,7 @@ impl StreamsGroupHeartbeat {
 }
 
 impl StreamsUpdate<'_> {
-    /// Decides a heartbeat of a member that joins or stays.
+    /// Handles a heartbeat from a member that joins or stays in the group.
     pub(super) fn heartbeat(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsMemberAlive, ApiError> {
         let member_id = &request.member_id;
         let was_empty = self.group.members.is_empty();
@@ -101,7 +102,7 @@ impl StreamsUpdate<'_> {
         })
     }
 
-    /// Stores what the member says of itself, if that is new. True if the group has to be assigned anew for it.
+    /// Stores the member's metadata if it has changed. Returns true if the change requires a new assignment.
     fn describe_member(&mut self, request: &StreamsGroupHeartbeat, before: Option<&StreamsMember>) -> bool {
         let facts = request.facts(before.map(|member| &*member.facts));
         let Some(before) = before.map(|member| member.facts.clone()) else {
@@ -129,7 +130,7 @@ impl StreamsUpdate<'_> {
         }
     }
 
-    /// Keeps the topology of the first member. An older member may go on with its own for a while.
+    /// Stores the topology of the first member. A member with an older topology may keep using it for a while.
     fn take_topology(&mut self, topology: Option<&TopologyValue>) -> Result<(), ApiError> {
         let Some(topology) = topology else { return Ok(()) };
         match &self.group.own.topology {
@@ -143,7 +144,7 @@ impl StreamsUpdate<'_> {
         }
     }
 
-    /// Fits the topology to the topics of this moment, if either has changed.
+    /// Resolves the topology against the current topics, if either has changed.
     pub(super) fn fit_topology(&mut self) -> Result<Arc<FittedTopology>, ApiError> {
         let at = self.context.image.index.next_offset;
         if let Some(fitted) = self.group.own.soft.fitted.as_ref().filter(|_| self.group.own.soft.fitted_at == at) {
@@ -160,7 +161,7 @@ impl StreamsUpdate<'_> {
         Ok(fitted)
     }
 
-    /// Refuses tasks that the topology does not have.
+    /// Rejects tasks that are not in the topology.
     fn check_owned(&self, owned: Option<&Tasks>, fitted: &FittedTopology) -> Result<(), ApiError> {
         let Some(owned) = owned.filter(|_| fitted.is_ready()) else { return Ok(()) };
         for TaskId { subtopology, partition } in owned.all() {
@@ -178,7 +179,7 @@ impl StreamsUpdate<'_> {
         Ok(())
     }
 
-    /// The settings that targets depend on.
+    /// The settings that target assignments depend on.
     fn assignment_configs(&self) -> Vec<KeyValue> {
         let standbys = self.settings.streams_num_standby_replicas.to_string();
         let tags = self.settings.streams_rack_aware_assignment_tags.join(",");
@@ -187,7 +188,7 @@ impl StreamsUpdate<'_> {
         std::iter::once(config("num.standby.replicas", standbys)).chain(tags).collect()
     }
 
-    /// Raises the epoch of the group if a member, a topic or a setting has changed.
+    /// Increments the group epoch if a member, a topic or a setting has changed.
     pub(super) fn raise_epoch(&mut self, has_changed: bool, fitted: &FittedTopology) {
         let Some(topology) = self.group.own.topology.clone() else { return };
         let known = &self.group;
@@ -205,7 +206,7 @@ impl StreamsUpdate<'_> {
         }
     }
 
-    /// True if the group has a new epoch, and its targets have to wait.
+    /// True if the group has a new epoch but the computation of its target assignment is delayed.
     fn is_waiting(&self) -> bool {
         let group = &self.group;
         let interval_ms = self.settings.streams_assignment_interval_ms;
@@ -232,7 +233,7 @@ impl StreamsUpdate<'_> {
         self.set_targets(targets);
     }
 
-    /// Takes a member one step towards its target. True if its tasks have changed.
+    /// Moves a member one step towards its target assignment. Returns true if its tasks have changed.
     fn reconcile(&mut self, member_id: &MemberId, owned: Option<&Tasks>) -> bool {
         let Some(member) = self.group.members.get(member_id).cloned() else { return false };
         let target = self.group.target(member_id);
@@ -288,13 +289,13 @@ impl StreamsUpdate<'_> {
         statuses
     }
 
-    /// The partitions behind every endpoint.
+    /// The partitions that each endpoint serves.
     fn endpoints(&self, fitted: &FittedTopology) -> Vec<EndpointPartitions> {
         let partitions = |tasks: &[&super::tasks::TaskSet]| {
             let mut topics: BTreeMap<TopicName, Vec<PartitionIndex>> = BTreeMap::new();
             for TaskId { subtopology, partition } in tasks.iter().flat_map(|tasks| tasks.iter()) {
                 let sources = fitted.subtopologies.get(subtopology).into_iter().flat_map(|part| &part.sources);
-                // A smaller topic has no such partition.
+                // A topic with fewer partitions does not have this one.
                 for topic in sources.filter(|topic| fitted.sizes.get(*topic).is_some_and(|size| partition < size)) {
                     topics.entry(topic.clone()).or_default().push(*partition);
                 }

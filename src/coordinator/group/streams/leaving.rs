@@ -20,7 +20,7 @@ fn invalid(message: impl Into<String>) -> ApiError {
 }
 
 impl StreamsGroupHeartbeat {
-    /// Refuses what no member may say.
+    /// Rejects a request that is invalid regardless of the group's state.
     pub(super) fn check(&self) -> Result<(), ApiError> {
         let joins = self.epoch == 0;
         let has_tasks = self.owned.as_ref().is_none_or(|owned| !owned.is_empty());
@@ -80,7 +80,7 @@ impl StreamsGroupHeartbeat {
 }
 
 impl StreamsUpdate<'_> {
-    /// Decides a heartbeat.
+    /// Handles a heartbeat.
     pub(super) fn decide(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsMemberAlive, ApiError> {
         if request.epoch < 0 {
             return self.leave(request);
@@ -104,7 +104,7 @@ impl StreamsUpdate<'_> {
         let progress = &self.known_member(&request.member_id)?.progress;
         let is_had = |owned: &Tasks| owned.is_within(&progress.assigned);
         let missed_response = request.epoch == progress.previous_epoch && request.owned.as_ref().is_some_and(is_had);
-        // What a newer version wrote is given up by a member that has nothing.
+        // An unknown state, written by a newer version, is discarded once the member reports that it owns no tasks.
         let is_known = progress.state != TaskProgress::Unknown || request.owned.as_ref().is_some_and(Tasks::is_empty);
         if is_known && (request.epoch == progress.epoch || missed_response) {
             return Ok(());
@@ -125,7 +125,7 @@ impl StreamsUpdate<'_> {
             self.fence_member(&member_id);
         } else {
             self.note(RebalanceCause::StaticLeft, &member_id, None);
-            // Its session runs on, and its tasks wait for it.
+            // The member's session keeps running, and its tasks stay reserved for it.
             let assigned = member.progress.assigned.clone();
             let epochs = assigned.active.iter().map(|task| (task.clone(), 0)).collect();
             let left = StreamsProgress {
@@ -151,11 +151,12 @@ impl StreamsUpdate<'_> {
         })
     }
 
-    /// Takes a member out for good: the others get its tasks.
+    /// Removes a member permanently, so that its tasks are reassigned to the others.
     fn fence_member(&mut self, member_id: &MemberId) {
         self.remove_member(member_id);
         self.group.own.soft.endpoint_epoch += 1;
-        // It was fitted when the first member joined; if the topics have changed since, the next heartbeat says how.
+        // The topology was resolved when the first member joined. If the topics have changed since, the next heartbeat
+        // reports the problem.
         let fitted = self.fit_topology().unwrap_or_else(|_| Arc::new(FittedTopology::default()));
         self.raise_epoch(true, &fitted);
         if self.group.members.is_empty() {
@@ -166,7 +167,7 @@ impl StreamsUpdate<'_> {
         self.reset_interval_if_empty();
     }
 
-    /// A session, the time to give tasks back, or the initial delay has ended.
+    /// Handles the expiry of a session, a revocation timeout or the initial delay.
     pub(super) fn expire(&mut self, timer: &GroupTimer) {
         if let GroupTimer::InitialDelay(_) = timer {
             self.group.own.soft.is_delayed = false;

@@ -1,7 +1,8 @@
-//! How one member of a streams group reaches its target (pure).
+//! How one member of a streams group is reconciled with its target assignment (pure).
 //!
-//! Invariants: a task is active at one member at a time, be it assigned or about to be given back; within a process a
-//! task has one role. A member gives back before it gets. A copy becomes active where it is, once the task is free.
+//! Invariants: a task is active on one member at a time, whether it is assigned or pending revocation. Within a
+//! process, a task has one role. A member revokes tasks before it acquires new ones. A standby or warm-up replica is
+//! promoted to active in place once the task is free.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +10,19 @@ use super::record::StreamsAssignmentValue;
 use super::tasks::{TaskId, TaskSet, Tasks, epochs, lists, lists_with_epochs, tasks};
 use ottla_base::sabotage;
 
-/// How far a member is with its tasks; the numbers are Kafka's (`streams.MemberState`).
+/// The reconciliation state of a member. The numeric codes match Kafka's `streams.MemberState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TaskProgress {
     Stable,
-    /// It has to give tasks back.
+    /// The member has to revoke tasks.
     Unrevoked,
-    /// It waits for tasks that others have.
+    /// The member is waiting for tasks that other members still own.
     Unreleased,
-    /// A newer version wrote something else.
+    /// A newer version wrote an unknown state.
     Unknown,
 }
 
-/// What a member has.
+/// A member's current task assignment, epoch and reconciliation state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsProgress {
     pub epoch: i32,
@@ -29,7 +30,7 @@ pub struct StreamsProgress {
     pub state: TaskProgress,
     pub assigned: Tasks,
     pub revoking: Tasks,
-    /// When the member got its active tasks, with those that it has to give back.
+    /// The epoch in which each active task was assigned to the member, including tasks pending revocation.
     pub epochs: BTreeMap<TaskId, i32>,
 }
 
@@ -91,25 +92,25 @@ impl StreamsProgress {
         }
     }
 
-    /// True if the member has its target of this epoch.
+    /// True if the member has reached its target assignment for this epoch.
     pub fn has_reached(&self, epoch: i32) -> bool {
         self.state == TaskProgress::Stable && self.epoch == epoch
     }
 
-    /// True if the member has the task as an active one, or has yet to give it back.
+    /// True if the task is active on this member, whether it is assigned or pending revocation.
     pub fn is_active(&self, task: &TaskId) -> bool {
         self.assigned.active.contains(task) || self.revoking.active.contains(task)
     }
 }
 
-/// What decides the next step of a member.
+/// The inputs that determine a member's next reconciliation step.
 pub struct TaskStep<'a> {
-    /// The epoch of the target.
+    /// The epoch of the target assignment.
     pub epoch: i32,
     pub target: &'a Tasks,
-    /// What the member says that it has; `None` if it does not say.
+    /// The tasks that the member reports as owned; `None` if it did not report them.
     pub owned: Option<&'a Tasks>,
-    /// True if another member has the task as an active one.
+    /// True if the task is active on another member.
     pub is_active_elsewhere: &'a dyn Fn(&TaskId) -> bool,
     /// True if another member of the same process has the task in any role.
     pub is_in_process: &'a dyn Fn(&TaskId) -> bool,
@@ -120,7 +121,7 @@ impl TaskStep<'_> {
         !tasks.is_empty() && self.owned.is_none_or(|owned| owned.overlap(tasks))
     }
 
-    /// What the member has after this step; `None` if nothing changes.
+    /// Returns the member's state after this step, or `None` if nothing changes.
     pub fn of(&self, now: &StreamsProgress) -> Option<StreamsProgress> {
         let waits = match now.state {
             TaskProgress::Stable => now.epoch == self.epoch,
@@ -134,7 +135,7 @@ impl TaskStep<'_> {
     fn towards_target(&self, now: &StreamsProgress) -> StreamsProgress {
         let target = self.target;
         let has = &now.assigned;
-        // A copy that the target has in any role stays a copy for now.
+        // A standby or warm-up replica is kept for now if the target contains its task in any role.
         let is_wanted = |task: &&TaskId| target.all().any(|wanted| wanted == *task);
         let copies = |copies: &TaskSet| copies.iter().filter(is_wanted).cloned().collect::<TaskSet>();
         let gone = |copies: &TaskSet| copies.iter().filter(|task| !is_wanted(task)).cloned().collect::<TaskSet>();
@@ -148,7 +149,7 @@ impl TaskStep<'_> {
             standby: copies(&has.standby),
             warmup: copies(&has.warmup),
         };
-        // From active to standby: the state is there already.
+        // An active task can become a standby at once, because its state is already there.
         assigned.standby.extend(revoking.active.intersection(&target.standby).cloned());
         if self.may_own(&revoking) {
             return self.progress(now, now.epoch, TaskProgress::Unrevoked, assigned, revoking);

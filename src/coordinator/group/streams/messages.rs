@@ -1,4 +1,4 @@
-//! The requests about streams groups, and their answers.
+//! The requests and responses for streams groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use super::topology::StatusDetail;
 use crate::group::requests::{GroupId, GroupState, InstanceId, MemberId};
 use ottla_base::ids::{Offset, PartitionIndex, TopicName};
 
-/// StreamsGroupHeartbeat. What is `None` has not changed since the last one.
+/// A StreamsGroupHeartbeat request. A field that is `None` has not changed since the previous heartbeat.
 #[derive(Clone, Debug)]
 pub struct StreamsGroupHeartbeat {
     pub group: GroupId,
     pub member_id: MemberId,
     /// 0 to join, -1 to leave, -2 for a static member that will come back.
     pub epoch: i32,
-    /// The newest endpoints that the member knows.
+    /// The epoch of the newest endpoint information that the member has.
     pub endpoint_epoch: i32,
     pub instance_id: Option<InstanceId>,
     pub rack_id: Option<Arc<str>>,
@@ -24,14 +24,14 @@ pub struct StreamsGroupHeartbeat {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: Option<i32>,
     pub topology: Option<TopologyValue>,
-    /// The tasks that the member has.
+    /// The tasks that the member owns.
     pub owned: Option<Tasks>,
     pub process_id: Option<Arc<str>>,
     pub endpoint: Option<EndpointValue>,
     pub client_tags: Option<Vec<KeyValue>>,
-    /// How far it has restored tasks.
+    /// The offset up to which the member has restored each task.
     pub offsets: Option<BTreeMap<TaskId, Offset>>,
-    /// The application is to end at all members.
+    /// The member requests that the whole application shut down.
     pub shuts_down: bool,
 }
 
@@ -43,24 +43,24 @@ pub struct EndpointPartitions {
     pub standby: Vec<(TopicName, Vec<PartitionIndex>)>,
 }
 
-/// The answer to a heartbeat of a member.
+/// The response to a member's heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsMemberAlive {
     pub member_id: MemberId,
     pub epoch: i32,
-    /// 0 for a member that leaves.
+    /// 0 for a member that is leaving.
     pub heartbeat_interval_ms: i32,
-    /// How often the member reports how far it has restored tasks; 0 for one that leaves.
+    /// How often the member reports its task offsets; 0 for a member that is leaving.
     pub task_offset_interval_ms: i32,
-    /// How far behind a restored task may be; 0 for a member that leaves.
+    /// The maximum acceptable lag of a restored task; 0 for a member that is leaving.
     pub acceptable_recovery_lag: i64,
     pub statuses: Vec<StatusDetail>,
-    /// The tasks that the member is to have now; `None` if it knows them.
+    /// The member's current task assignment; `None` if the member already knows it.
     pub tasks: Option<Tasks>,
     pub endpoint_epoch: i32,
-    /// `None` if the member knows them.
+    /// `None` if the member's endpoint information is up to date.
     pub endpoints: Option<Vec<EndpointPartitions>>,
-    /// Internal topics that the broker is to create.
+    /// Internal topics that the broker must create.
     pub missing_topics: Vec<InternalTopicValue>,
 }
 
@@ -68,25 +68,25 @@ pub struct StreamsMemberAlive {
 #[derive(Clone, Debug)]
 pub struct DescribeStreamsGroup(pub GroupId);
 
-/// A streams group as tools show it.
+/// The description of a streams group for admin tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsGroupDescription {
     pub state: GroupState,
     pub epoch: i32,
     pub assignment_epoch: i32,
     pub topology: Option<Arc<TopologyValue>>,
-    /// The numbers of partitions that the coordinator has computed.
+    /// The partition counts that the coordinator has computed.
     pub sizes: BTreeMap<TopicName, PartitionIndex>,
     pub members: Vec<StreamsMemberDescription>,
 }
 
-/// A member of a streams group as tools show it.
+/// The description of a streams group member for admin tools.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsMemberDescription {
     pub member_id: MemberId,
     pub facts: Arc<StreamsMemberValue>,
     pub epoch: i32,
-    /// Without what it has yet to give back.
+    /// Excludes the tasks that the member has yet to revoke.
     pub assigned: Tasks,
     pub target: Tasks,
 }

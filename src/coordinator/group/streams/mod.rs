@@ -1,13 +1,13 @@
 //! A streams group (KIP-1071): the coordinator knows the topology of an application, and assigns its tasks.
 //!
 //! ```text
-//!  record     the records                     topology   partition numbers, missing topics
-//!  tasks      tasks and their roles           assignor   the targets of the members
-//!  member     how a member reaches its target heartbeat  what a heartbeat leads to
+//!  record     the records                     topology   partition counts, missing topics
+//!  tasks      tasks and their roles           assignor   the members' target assignments
+//!  member     how a member reaches its target heartbeat  the heartbeat handler
 //! ```
 //!
-//! Invariants: tasks are assigned only while the topology fits the topics that exist; else every target is empty. All
-//! of this is hard state, but for [`StreamsSoft`].
+//! Invariants: tasks are assigned only while the topology matches the existing topics; otherwise every target
+//! assignment is empty. All of this is hard (persisted) state, except for [`StreamsSoft`].
 
 mod assignor;
 mod describe;
@@ -47,28 +47,28 @@ type StreamsMember = ModernMember<StreamsMemberValue, StreamsProgress>;
 /// Collects the changes of one decision about a streams group.
 pub(super) type StreamsUpdate<'a> = ModernUpdate<'a, StreamsKind>;
 
-/// What the leader of the shard knows, and the next one finds out again.
+/// In-memory state of the shard's leader, which the next leader rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct StreamsSoft {
-    /// The offset of the metadata log that the topology was fitted at, and what came of it.
+    /// The metadata log offset at which the topology was resolved, and the result.
     fitted_at: Offset,
     fitted: Option<Arc<FittedTopology>>,
-    /// The group was empty, and waits for more members before it assigns.
+    /// The group was empty, and is waiting for more members before it assigns tasks.
     is_delayed: bool,
-    /// The member that asked for the end of the application.
+    /// The member that requested the shutdown of the application.
     shutdown_by: Option<MemberId>,
-    /// Rises whenever the partitions behind an endpoint change.
+    /// Incremented whenever the partitions that an endpoint serves change.
     endpoint_epoch: i32,
-    /// How far members have restored tasks.
+    /// The offset up to which each member has restored each task.
     offsets: BTreeMap<MemberId, Arc<BTreeMap<TaskId, Offset>>>,
 }
 
-/// What only a streams group has.
+/// The state that is specific to streams groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct StreamsKind {
-    /// The epoch of the topology if it fitted the topics when the group epoch last rose, else -1.
+    /// The topology epoch, if the topology matched the topics at the last group epoch increment; otherwise -1.
     validated_topology_epoch: i32,
-    /// The settings that targets depend on, at that time.
+    /// The settings that target assignments depend on, as of the last group epoch increment.
     assignment_configs: Vec<KeyValue>,
     topology: Option<Arc<TopologyValue>>,
     soft: StreamsSoft,
@@ -92,7 +92,7 @@ impl StreamsGroup {
             .collect()
     }
 
-    /// Refuses a commit that comes neither from a member nor from outside of an empty group.
+    /// Rejects a commit unless it comes from a member, or from a non-member while the group is empty.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<Option<i32>, ErrorCode> {
         let is_named = !request.member_id.is_empty() || request.instance_id.is_some();
         if request.generation < 0 && (self.members.is_empty() || request.transaction.is_some() && !is_named) {
@@ -107,7 +107,8 @@ impl StreamsGroup {
         if request.generation > progress.epoch {
             return Err(stale);
         }
-        // The client may not have heard of the newest epoch. For the tasks that it has had since before it may commit.
+        // The client may not have received the newest epoch. It may still commit for tasks that it has owned since the
+        // epoch in its request.
         let had = |topic: &TopicName, partition| {
             let parts = self.own.topology.iter().flat_map(|known| &known.subtopologies);
             let mut readers = parts.filter(|part| {
@@ -127,7 +128,7 @@ impl StreamsGroup {
         if is_current || partitions.all(|(topic, partition)| had(topic, partition)) { Ok(None) } else { Err(stale) }
     }
 
-    /// The group without what its leader alone knows.
+    /// Returns the group without the soft state that only the shard's leader has.
     #[cfg(test)]
     pub(super) fn hard(&self) -> StreamsGroup {
         let mut hard = self.clone();
@@ -162,7 +163,7 @@ impl GroupKind for StreamsKind {
                 group.put_progress(&key.member_id, value.as_ref().map(StreamsProgress::from_value));
             }
             GroupRecord::StreamsTopology(_, value) => group.own.topology = value.clone().map(Arc::new),
-            // The end of the group, and the records of other types.
+            // The group's tombstone, and the records of other group types.
             _ => {}
         }
     }

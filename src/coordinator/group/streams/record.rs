@@ -22,7 +22,7 @@ structure! {
         pub epoch: i32;
         /// A hash of the topics that the topology names.
         pub metadata_hash: i64;
-        /// The epoch of the topology that fits the topics; -1 if none does.
+        /// The epoch of the topology that was validated against the topics; -1 if there is none.
         pub validated_topology_epoch: i32 = -1, in 0.., tag 0;
         /// The settings that the last targets were computed with.
         pub assignment_configs: Vec<KeyValue> = Vec::<KeyValue>::new(), in 0.., tag 1;
@@ -30,7 +30,7 @@ structure! {
 }
 
 structure! {
-    /// Where the queries of an application reach a member.
+    /// The endpoint at which a member serves the application's interactive queries.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct EndpointValue {
         pub host: Arc<str>;
@@ -39,7 +39,7 @@ structure! {
 }
 
 structure! {
-    /// A member as it describes itself (`StreamsGroupMemberMetadataValue`).
+    /// The metadata that a member reports about itself (`StreamsGroupMemberMetadataValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StreamsMemberValue {
         pub instance_id: Option<Arc<str>>;
@@ -60,13 +60,13 @@ structure! {
     pub struct SubtopologyTasks {
         pub subtopology: Arc<str>;
         pub partitions: Vec<PartitionIndex>;
-        /// The epoch in which the member got each of them; only of active tasks that a member has.
+        /// The epoch in which each task was assigned to the member. Set only for active tasks in a current assignment.
         pub assignment_epochs: Vec<i32> = Vec::<i32>::new(), in 0.., tag 0;
     }
 }
 
 structure! {
-    /// The target of one member (`StreamsGroupTargetAssignmentMemberValue`).
+    /// The target assignment of one member (`StreamsGroupTargetAssignmentMemberValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StreamsTargetValue {
         pub active: Vec<SubtopologyTasks>;
@@ -76,7 +76,7 @@ structure! {
 }
 
 structure! {
-    /// What one member has (`StreamsGroupCurrentMemberAssignmentValue`).
+    /// The current assignment of one member (`StreamsGroupCurrentMemberAssignmentValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct StreamsAssignmentValue {
         pub epoch: i32;
@@ -92,11 +92,11 @@ structure! {
 }
 
 structure! {
-    /// A topic that the application has for itself.
+    /// An internal topic of the application.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct InternalTopicValue {
         pub name: TopicName;
-        /// 0 if the coordinator is to find it.
+        /// 0 if the coordinator must compute the partition count.
         pub partitions: PartitionIndex;
         /// 0 for the default of the cluster.
         pub replication_factor: i16;
@@ -105,7 +105,7 @@ structure! {
 }
 
 structure! {
-    /// Topics that need the same number of partitions, by their places in the lists of the subtopology.
+    /// Topics that must have the same number of partitions, given as indexes into the subtopology's lists.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct CopartitionValue {
         pub sources: Vec<i16>;
@@ -115,7 +115,7 @@ structure! {
 }
 
 structure! {
-    /// A part of a topology whose tasks work alike.
+    /// A part of a topology whose tasks all run the same processing logic.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct SubtopologyValue {
         pub id: Arc<str>;
@@ -129,7 +129,7 @@ structure! {
 }
 
 structure! {
-    /// What an application computes (`StreamsGroupTopologyValue`).
+    /// The processing topology of an application (`StreamsGroupTopologyValue`).
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct TopologyValue {
         pub epoch: i32;

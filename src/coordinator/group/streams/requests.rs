@@ -1,4 +1,4 @@
-//! The requests to streams groups, as the shard decides them (pure).
+//! The shard's handlers for streams group requests (pure).
 
 use super::messages::StreamsGroupHeartbeat;
 use super::{StreamsGroup, StreamsUpdate};
@@ -33,7 +33,7 @@ impl GroupShard {
             }
             None if request.epoch == 0 => Ok(new()),
             None => Err(not_found(format!("Streams group {id} not found."))),
-            // A classic group without members makes place; its offsets stay.
+            // A classic group without members is replaced; its offsets are kept.
             Some(GroupEntry { is_stored, group: Group::Classic(group) })
                 if request.epoch == 0 && group.is_deserted() =>
             {

@@ -1,10 +1,10 @@
-//! The lines about streams groups in the scripts of `group/scripts/`.
+//! The streams group commands of the test scripts in `group/scripts/`.
 //!
 //! | line | meaning |
 //! |---|---|
 //! | `stream g m1 epoch=0 topology=t,c process=p` | joins with a topology that counts `t` in the changelog `c` |
 //! | `stream g m1 epoch=0 topology=t,r,c` | the same, with the topic `r` between two subtopologies |
-//! | `stream g m1 epoch=3 owned=0_0,0_1/0_2` | what it has: active tasks, then standbys |
+//! | `stream g m1 epoch=3 owned=0_0,0_1/0_2` | the owned tasks: active tasks, then standbys |
 //! | `describe-streams g` | |
 
 use std::fmt::Write as _;
@@ -53,7 +53,7 @@ fn tasks(words: &str) -> Tasks {
     Tasks { active: set(active), standby: set(standby), ..Tasks::default() }
 }
 
-/// The request that a line stands for; `None` for other lines.
+/// Parses a script line into a streams group request; `None` for other lines.
 pub fn request(words: &ScriptLine<'_>) -> Option<GroupRequest> {
     let joins = words.named("epoch") == Some("0");
     let topology_epoch = words.or("topology-epoch", "1").parse().expect("an epoch");
@@ -93,7 +93,7 @@ fn show(tasks: &Tasks) -> String {
     text
 }
 
-/// A record of a streams group; `None` for others.
+/// Formats a streams group record; `None` for other records.
 pub fn show_record(record: &GroupRecord) -> Option<String> {
     let group = record.group();
     Some(match record {
@@ -131,7 +131,7 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
     })
 }
 
-/// The answer of a streams group; `None` for others.
+/// Formats a streams group response; `None` for other responses.
 pub fn show_response(response: &GroupResponse) -> Option<String> {
     Some(match response {
         GroupResponse::StreamsGroupHeartbeat(Ok(alive)) => {

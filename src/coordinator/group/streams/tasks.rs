@@ -1,4 +1,4 @@
-//! Tasks of a streams group: a subtopology on one partition number, in one of three roles (pure).
+//! The tasks of a streams group. A task is one subtopology on one partition number, and has one of three roles (pure).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ pub type TaskSet = BTreeSet<TaskId>;
 /// Tasks by their roles.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Tasks {
-    /// They process records.
+    /// Tasks that process records.
     pub active: TaskSet,
-    /// They keep a copy of the state.
+    /// Tasks that keep a replica of the state.
     pub standby: TaskSet,
-    /// They fetch the state, to become active.
+    /// Tasks that restore the state in order to become active.
     pub warmup: TaskSet,
 }
 
@@ -34,7 +34,7 @@ impl Tasks {
         self.active.iter().chain(&self.standby).chain(&self.warmup)
     }
 
-    /// True if both have a task in the same role.
+    /// True if both sets contain the same task in the same role.
     pub fn overlap(&self, other: &Tasks) -> bool {
         !self.active.is_disjoint(&other.active)
             || !self.standby.is_disjoint(&other.standby)
@@ -58,7 +58,7 @@ impl Tasks {
     }
 }
 
-/// Tasks as records and answers list them.
+/// Groups tasks by subtopology, as records and responses list them.
 pub fn lists(tasks: &TaskSet) -> Vec<SubtopologyTasks> {
     let mut found: Vec<SubtopologyTasks> = Vec::new();
     for TaskId { subtopology, partition } in tasks {
@@ -82,7 +82,7 @@ pub fn tasks(lists: &[SubtopologyTasks]) -> TaskSet {
     found
 }
 
-/// Tasks as records list them, with the epoch in which the member got each.
+/// Groups tasks by subtopology for a record, with the epoch in which each was assigned to the member.
 pub fn lists_with_epochs(tasks: &TaskSet, epochs: &BTreeMap<TaskId, i32>) -> Vec<SubtopologyTasks> {
     let mut found = lists(tasks);
     let mut epochs = tasks.iter().map(|task| epochs.get(task).copied().unwrap_or(0));
@@ -92,7 +92,7 @@ pub fn lists_with_epochs(tasks: &TaskSet, epochs: &BTreeMap<TaskId, i32>) -> Vec
     found
 }
 
-/// The epochs of a list; those of the member where the record has none.
+/// Reads the assignment epochs from task lists, falling back to the member epoch if the record has none.
 pub fn epochs(lists: &[SubtopologyTasks], member_epoch: i32) -> BTreeMap<TaskId, i32> {
     let mut found = BTreeMap::new();
     for SubtopologyTasks { subtopology, partitions, assignment_epochs } in lists {

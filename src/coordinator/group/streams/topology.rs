@@ -1,8 +1,8 @@
-//! Fits the topology of an application to the topics that exist: the number of tasks, and the internal topics that are
-//! missing (pure).
+//! Resolves an application's topology against the existing topics, to determine the number of tasks and the missing
+//! internal topics (pure).
 //!
-//! Invariants: the same topology and topics give the same result, whichever member's heartbeat is decided. The
-//! sentences are Kafka's, because clients log them.
+//! Invariants: the same topology and topics give the same result, regardless of which member's heartbeat is being
+//! handled. The messages match Kafka's, because clients log them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, TopicName};
 use ottla_image::ClusterImage;
 
-/// How many missing topics an answer names.
+/// The maximum number of missing topics that a response names.
 const NAMED_MAX: usize = 3;
 
-/// What keeps an application from running, or is worth knowing for it; the numbers are Kafka's
-/// (`StreamsGroupHeartbeatResponse.Status`).
+/// A condition that prevents an application from running, or that it should know about. The numeric codes match Kafka's
+/// `StreamsGroupHeartbeatResponse.Status`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StreamsStatus {
     StaleTopology,
@@ -29,27 +29,27 @@ pub enum StreamsStatus {
     MissingClientTags,
 }
 
-/// A status with the sentence for the log of the client.
+/// A status with a message for the client's log.
 pub type StatusDetail = (StreamsStatus, String);
 
 /// A subtopology whose topics are known.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FittedSubtopology {
-    /// One for each partition number of its sources.
+    /// The number of tasks: one for each partition number of its source topics.
     pub tasks: PartitionIndex,
-    /// It has changelogs.
+    /// True if the subtopology has changelog topics.
     pub is_stateful: bool,
     /// Every topic that it reads.
     pub sources: Vec<TopicName>,
 }
 
-/// A topology that fits the topics, but for internal ones that can be created.
+/// A topology that matches the existing topics, apart from internal topics that can still be created.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct FittedTopology {
     pub subtopologies: BTreeMap<Arc<str>, FittedSubtopology>,
     /// The number of partitions of every topic.
     pub sizes: BTreeMap<TopicName, PartitionIndex>,
-    /// With their computed number of partitions.
+    /// The missing internal topics, with their computed partition counts.
     pub missing: Vec<InternalTopicValue>,
     /// Why no task can be assigned.
     pub problem: Option<StatusDetail>,
@@ -83,7 +83,8 @@ pub fn topics(topology: &TopologyValue) -> BTreeSet<TopicName> {
     topology.subtopologies.iter().flat_map(of_one).collect()
 }
 
-/// Fits a topology to the topics of an image. The error is for one that no topics can fit.
+/// Resolves a topology against the topics in an image. Returns an error if the topology is invalid regardless of the
+/// topics.
 pub fn fit(topology: &TopologyValue, image: &ClusterImage) -> Result<FittedTopology, ApiError> {
     let size = |name: &TopicName| {
         image.topics.by_name(name).map(|topic| PartitionIndex::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
@@ -147,7 +148,7 @@ fn refused(status: StreamsStatus, detail: String) -> FittedTopology {
     FittedTopology { problem: Some((status, detail)), ..FittedTopology::default() }
 }
 
-/// The first names, and how many more there are.
+/// Formats the first few names, followed by the number of remaining ones.
 fn some(names: &BTreeSet<TopicName>) -> String {
     let mut shown: Vec<String> = names.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     if names.len() > NAMED_MAX {
@@ -160,8 +161,8 @@ fn sources(part: &SubtopologyValue) -> impl Iterator<Item = &TopicName> {
     part.sources.iter().chain(part.repartition_sources.iter().map(|topic| &topic.name))
 }
 
-/// A repartition topic is as large as the largest source of the subtopologies that write it, unless the application
-/// says more.
+/// Computes the partition counts of repartition topics. Unless the application specifies a count, it is that of the
+/// largest source topic of the subtopologies that write to the topic.
 fn size_repartition_topics(
     topology: &TopologyValue,
     sizes: &mut BTreeMap<TopicName, PartitionIndex>,
@@ -192,7 +193,7 @@ fn size_repartition_topics(
                 found.push(((*name).clone(), *largest, is_certain));
             }
         }
-        // In a loop, a topic is as large as what is known of its sources.
+        // In a cycle, a topic's partition count is derived from those of its sources that are already known.
         if found.iter().any(|(_, _, is_certain)| *is_certain) {
             found.retain(|(_, _, is_certain)| *is_certain);
         }
@@ -206,7 +207,7 @@ fn size_repartition_topics(
     }
 }
 
-/// Gives the topics of a group the same number of partitions; the error says which one cannot have it.
+/// Gives the topics of a copartition group the same number of partitions. The error names the topics that conflict.
 fn level(
     part: &SubtopologyValue,
     group: &CopartitionValue,

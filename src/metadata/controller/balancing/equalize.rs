@@ -1,23 +1,27 @@
-//! Evens out what the open brokers hold, until none could pass anything to one that has two less.
+//! Evens out replicas or leaderships across the open brokers, until no broker can transfer one to a broker that has at
+//! least two fewer.
 //!
-//! The fullest broker passes to the emptiest that may take something of it. If none may, a search finds a chain of
-//! passes through other brokers. Without a chain, all brokers that the search reached are as even as the rules allow.
-//! Every pass or chain lowers the sum of the squares of the counts, so it ends. Pure.
+//! The most loaded broker transfers to the least loaded broker that is allowed to take something from it. If there is
+//! none, a search looks for a chain of transfers through other brokers. If there is no chain, all brokers that the
+//! search reached are as balanced as the rules allow. Every transfer or chain lowers the sum of the squared counts, so
+//! the algorithm terminates. Pure.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use super::layout::{ClusterLayout, Holding, PartitionRow};
 
-/// What may be passed on.
+/// Which replicas or leaderships may be transferred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EqualizerScope {
-    /// What costs no further move: replicas that are copied anyway, and the leaderships of their partitions.
+    /// Only those that cost no additional move: replicas that are being copied anyway, and the leaderships of their
+    /// partitions.
     Moving,
     All,
 }
 
-/// Evens out the holdings of one topic. Without one it evens out the totals, and makes no topic less even.
+/// Evens out the replicas or leaderships of one topic. If `topic` is `None`, evens out the per-broker totals without
+/// making any topic less balanced.
 pub fn equalize(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>, reach: EqualizerScope) {
     let unsettled = layout.open();
     let mut equalizer = Equalizer { layout, what, topic, reach, unsettled, held: Vec::new(), cursors: Vec::new() };
@@ -36,7 +40,7 @@ pub fn equalize(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>,
     }
 }
 
-/// One pass.
+/// A single transfer between two brokers.
 #[derive(Clone, Copy)]
 struct ChainLink {
     row: usize,
@@ -50,20 +54,21 @@ struct Equalizer<'a> {
     topic: Option<usize>,
     reach: EqualizerScope,
     unsettled: Vec<usize>,
-    /// The rows of each broker, the cheapest first; also those that it has passed on since.
+    /// The rows of each broker, cheapest first. Includes rows that the broker has since transferred away.
     held: Vec<Vec<usize>>,
-    /// At `from * brokers + to`: how many of `held[from]` were found not to fit `to`. A search looks at all again.
+    /// Indexed by `from * brokers + to`: how many entries of `held[from]` were found not to fit `to`. A chain search
+    /// examines all entries again.
     cursors: Vec<u32>,
 }
 
 impl Equalizer<'_> {
-    /// The count of a broker, and its total, which decides between equals.
+    /// Returns a broker's count, followed by its total as a tiebreaker.
     fn level(&self, host: usize) -> (u32, u32) {
         let total = self.layout.total(self.what, host);
         (self.topic.map_or(total, |topic| self.layout.count(self.what, topic, host)), total)
     }
 
-    /// The fullest broker, and those that have at least two less, the emptiest first.
+    /// Returns the most loaded broker, and the brokers that have at least two fewer, least loaded first.
     fn widest_gap(&self) -> Option<(usize, Vec<usize>)> {
         let from = self.unsettled.iter().copied().max_by_key(|host| (self.level(*host), Reverse(*host)))?;
         let most = self.level(from).0;
@@ -84,13 +89,14 @@ impl Equalizer<'_> {
             }
         }
         for (host, held) in self.held.iter_mut().enumerate() {
-            // Any partitions of a topic will do, so that sizes stay mixed. For the totals, the smallest are copied.
+            // Within a topic, partitions are picked regardless of size, so that sizes stay mixed. To even out the
+            // totals, the smallest are copied.
             let bytes = |row: &PartitionRow| if self.topic.is_none() { row.bytes } else { 0 };
             held.sort_by_cached_key(|row| (!is_moving(self.what, &rows[*row], host), bytes(&rows[*row])));
         }
     }
 
-    /// True if the broker has something of this partition that it may pass on.
+    /// True if the broker has a replica or the leadership of this partition and may transfer it.
     fn holds(&self, row: &PartitionRow, host: usize) -> bool {
         let has = match self.what {
             Holding::Replica => row.now.contains(&host),
@@ -99,7 +105,7 @@ impl Equalizer<'_> {
         has && ((self.reach == EqualizerScope::All && row.is_free()) || is_moving(self.what, row, host))
     }
 
-    /// True if what `from` holds of the partition may go to `to`.
+    /// True if the replica or leadership that `from` holds for the partition may move to `to`.
     fn fits(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
         let count = |host| self.layout.count(self.what, row.topic, host);
         let is_allowed = match self.what {
@@ -130,7 +136,8 @@ impl Equalizer<'_> {
         self.held[to].push(row);
     }
 
-    /// Passes one from `from` to one of `lower` through other brokers, or else settles all that it can reach.
+    /// Makes one transfer from `from` to one of `lower` through other brokers. If there is no such chain, marks all
+    /// reachable brokers as settled.
     fn pass_along_chain(&mut self, from: usize, lower: &[usize]) {
         let chain = match self.search(from, lower) {
             Ok(chain) => chain,
@@ -138,7 +145,7 @@ impl Equalizer<'_> {
         };
         for (done, link) in chain.iter().enumerate() {
             if !self.may_pass(*link) {
-                // Two links concern one partition or topic, and exclude each other.
+                // Two links involve the same partition or topic and are mutually exclusive.
                 chain[..done].iter().rev().for_each(|it| self.pass(ChainLink { from: it.to, to: it.from, ..*it }));
                 return self.unsettled.retain(|host| *host != from);
             }
@@ -146,7 +153,7 @@ impl Equalizer<'_> {
         }
     }
 
-    /// The shortest chain, its last link first; or the brokers that no chain reaches.
+    /// Returns the shortest chain, last link first, or as the error the brokers that no chain reaches.
     fn search(&self, start: usize, lower: &[usize]) -> Result<Vec<ChainLink>, Vec<usize>> {
         let mut unreached: Vec<usize> = self.unsettled.iter().copied().filter(|host| *host != start).collect();
         let mut reached_by = vec![None; self.held.len()];

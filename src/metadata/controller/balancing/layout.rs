@@ -1,7 +1,8 @@
-//! The cluster as the planner changes it: where each replica is, what each broker holds, and which moves are allowed.
+//! The planner's mutable model of the cluster: where each replica is, what each broker holds, and which moves are
+//! allowed.
 //!
-//! Brokers, topics and partitions are known by their places in the lists here. A reassignment that is under way counts
-//! as done. Invariant: the tallies and the room of the brokers always agree with the rows. Pure.
+//! Brokers, topics and partitions are identified by their indexes in the lists here. A reassignment in progress is
+//! treated as complete. Invariant: the tallies and the brokers' free space are always consistent with the rows. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,32 +18,33 @@ use ottla_image::ClusterImage;
 use ottla_image::balancing::{PartitionNote, is_own_move, parse_brokers};
 use ottla_image::topics::Topic;
 
-/// Balancing fills a disk only up to so many points below its limit, and relieves it down to there. Otherwise the next
-/// records would send a replica on.
+/// Balancing fills a disk only up to this many percentage points below its limit, and reduces an overfull disk to the
+/// same level. Otherwise the next records written would cause another replica move.
 const DISK_MARGIN_PERCENT: i128 = 5;
 
-/// What a broker does in a plan.
+/// A broker's role in a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HostRole {
-    /// It takes replicas and gives them up.
+    /// The broker can receive and give up replicas.
     Open,
-    /// It keeps what it has: it is cordoned, or down and not to be replaced.
+    /// The broker keeps its replicas: it is cordoned, or it is down and is not to be replaced.
     Fixed,
     Leaving,
 }
 
-/// A broker.
+/// A broker, as the planner sees it.
 pub struct ReplicaHost {
     pub id: BrokerId,
     pub role: HostRole,
-    /// `None` for a broker that is not registered. Brokers without a rack are one rack.
+    /// `None` for a broker that is not registered. All brokers without a rack count as one rack.
     pub rack: Option<usize>,
-    /// Bytes up to its limit, less what arrives. What leaves makes no room: it may leave last.
+    /// Free bytes up to the disk limit, minus incoming replicas. Outgoing replicas free no space, because they may be
+    /// the last to move.
     pub room: i128,
     pub margin: i128,
-    /// Bytes that leave by reassignments that are under way.
+    /// Bytes that reassignments in progress are moving off this broker.
     pub outgoing: i128,
-    /// The capabilities that it lacks.
+    /// The capabilities that the broker lacks.
     pub missing: Vec<Capability>,
 }
 
@@ -53,15 +55,15 @@ pub enum Immobility {
     Reassigning,
 }
 
-/// A partition.
+/// A partition, as the planner sees it.
 pub struct PartitionRow {
     pub topic: usize,
     pub index: PartitionIndex,
     pub bytes: u64,
-    /// Its brokers before the plan, and in it; the first is the preferred leader.
+    /// The partition's brokers before the plan (`before`) and in the plan (`now`). The first is the preferred leader.
     pub before: Vec<usize>,
     pub now: Vec<usize>,
-    /// [`PartitionNote::Had`].
+    /// The brokers recorded in [`PartitionNote::Had`].
     pub had: Vec<usize>,
     pub required: Vec<Capability>,
     pub is_pinned: bool,
@@ -76,19 +78,19 @@ pub enum Holding {
 }
 
 struct HoldingTally {
-    /// At `topic * brokers + broker`.
+    /// Indexed by `topic * brokers + broker`.
     by_topic: Vec<u32>,
     totals: Vec<u32>,
 }
 
 /// All brokers and partitions.
 pub struct ClusterLayout {
-    /// In the order of ids.
+    /// Sorted by broker id.
     pub hosts: Vec<ReplicaHost>,
-    /// Each with the places of its rows.
+    /// Each topic, with the index range of its rows.
     pub topics: Vec<(Arc<Topic>, Range<usize>)>,
     pub rows: Vec<PartitionRow>,
-    /// By [`Holding`].
+    /// Indexed by [`Holding`].
     tallies: [HoldingTally; 2],
 }
 
@@ -109,7 +111,7 @@ impl ClusterLayout {
         layout
     }
 
-    /// The brokers that take replicas.
+    /// Returns the brokers that can receive replicas.
     pub fn open(&self) -> Vec<usize> {
         (0..self.hosts.len()).filter(|host| self.hosts[*host].role == HostRole::Open).collect()
     }
@@ -122,18 +124,19 @@ impl ClusterLayout {
         self.tallies[what as usize].totals[host]
     }
 
-    /// The replicas of a partition in the rack of `host`, but for the one on `apart`.
+    /// Counts the partition's replicas in the rack of `host`, excluding the one on `apart`.
     pub fn in_rack(&self, row: &PartitionRow, host: usize, apart: Option<usize>) -> usize {
         let rack = self.hosts[host].rack;
         row.now.iter().filter(|other| Some(**other) != apart && self.hosts[**other].rack == rack).count()
     }
 
-    /// The rack rule: a replica never goes to a rack that has more of the others than the one it leaves.
+    /// Checks the rack rule: a replica never moves to a rack that holds more of the partition's other replicas than the
+    /// rack it leaves.
     pub fn keeps_racks(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
         self.hosts[from].rack.is_none() || self.in_rack(row, to, Some(from)) <= self.in_rack(row, from, Some(from))
     }
 
-    /// True if the broker stays below its limit with this replica.
+    /// True if the broker stays within its disk limit after receiving this replica.
     pub fn has_room(&self, row: &PartitionRow, to: usize) -> bool {
         self.hosts[to].room >= i128::from(row.bytes)
     }
@@ -143,7 +146,7 @@ impl ClusterLayout {
         row.required.iter().copied().find(|capability| self.hosts[to].missing.contains(capability))
     }
 
-    /// True if a replica that could stay may go to the open broker `to`.
+    /// True if a replica that is not required to move may move to the open broker `to`.
     pub fn may_move(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
         if row.now.contains(&to) || !self.keeps_racks(row, from, to) || self.unmet(row, to).is_some() {
             return false;
@@ -152,7 +155,7 @@ impl ClusterLayout {
         if row.before.contains(&to) { spare >= 0 } else { spare >= i128::from(row.bytes) && !row.had.contains(&to) }
     }
 
-    /// Puts the replica of `from` on `to`; without `from`, a further one.
+    /// Moves the replica on `from` to `to`. If `from` is `None`, adds a new replica on `to`.
     pub fn move_replica(&mut self, row: usize, from: Option<usize>, to: usize) {
         self.change(row, |replicas| match replicas.iter_mut().find(|host| Some(**host) == from) {
             Some(place) => *place = to,
@@ -245,12 +248,12 @@ impl ClusterLayout {
 }
 
 impl PartitionRow {
-    /// True if balancing may change it. Emptying a broker also changes a pinned one.
+    /// True if balancing may change this partition. Draining a broker also changes pinned partitions.
     pub fn is_free(&self) -> bool {
         self.frozen.is_none() && !self.is_pinned
     }
 
-    /// The brokers that get a copy.
+    /// Returns the brokers that receive a new replica.
     pub fn arrivals(&self) -> impl Iterator<Item = usize> {
         self.now.iter().copied().filter(|host| !self.before.contains(host))
     }
@@ -266,7 +269,7 @@ fn hosts(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> Vec<Repli
     let racks: Vec<_> = image.brokers.iter().map(|broker| &broker.rack).collect();
     let members = goals.members(image);
     let host = |id: BrokerId| {
-        // A broker that restarts keeps its place in the plan, which waits for it. One without replicas is not missed.
+        // A restarting broker stays in the plan, which waits for it. A broker without replicas is not waited for.
         let is_open = members.contains(&id) && (image.brokers.is_active(id) || hosting.contains(&id));
         let role = match goals.is_leaving(image, id) {
             true => HostRole::Leaving,

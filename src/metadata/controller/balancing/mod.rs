@@ -1,4 +1,4 @@
-//! Draining and balancing: the controller moves replicas by itself, as ordinary reassignments (decision 27).
+//! Draining and balancing: the controller moves replicas automatically, as ordinary reassignments (decision 27).
 //!
 //! ```text
 //! requests (settings) ─┐
@@ -6,7 +6,8 @@
 //! usage of disks ────┘                 └─> report
 //! ```
 //!
-//! `task` drives it, and shares `state` with the questions of brokers. All other files are pure.
+//! `task` drives the process, and shares `state` with the code that handles queries from brokers. All other files are
+//! pure.
 
 mod equalize;
 mod layout;

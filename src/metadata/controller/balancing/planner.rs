@@ -1,11 +1,12 @@
-//! The plan: which partitions get which replicas.
+//! The balancing planner, which decides which partitions get which replicas.
 //!
-//! Its goals, the most important first: empty the leaving brokers, add missing replicas, spread over racks, relieve
-//! full disks, equal replicas of each topic, equal totals, equal preferred leaders. No goal undoes an earlier one.
+//! Its goals, in priority order: empty the leaving brokers, add missing replicas, spread replicas across racks, relieve
+//! full disks, equalize each topic's replica counts, equalize total replica counts, equalize preferred leaders. No goal
+//! undoes an earlier one.
 //!
-//! Invariants: the same arguments give the same plan. No move breaks the rack rule, fills a disk beyond its limit, or
-//! concerns a partition that a user is reassigning. Only a replica that must go somewhere returns to a broker that it
-//! has left. Pure.
+//! Invariants: the same arguments produce the same plan. No move breaks the rack rule, fills a disk beyond its limit,
+//! or affects a partition that a user is reassigning. A replica returns to a broker that it has left only if it is
+//! forced to move. Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,14 +20,14 @@ use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
 
-/// The replicas that a partition has, or gets by the reassignment under way, and those that it shall have.
+/// A partition's current replicas (or the target of its reassignment in progress) and its planned replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlannedMove {
     pub topic: TopicId,
     pub index: PartitionIndex,
     pub from: Vec<BrokerId>,
     pub to: Vec<BrokerId>,
-    /// Of one replica.
+    /// The size of one replica.
     pub bytes: u64,
 }
 
@@ -34,7 +35,7 @@ pub struct PlannedMove {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Hindrance {
     Brokers,
-    /// This broker could take it, if it had the capability.
+    /// This broker could take the replica if it had the capability.
     Capability(BrokerId, Capability),
     Racks,
     Room,
@@ -42,27 +43,27 @@ pub enum Hindrance {
     Reassigning,
 }
 
-/// What the planner decides.
+/// The planner's result.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct MovePlan {
-    /// In the order in which they start.
+    /// The moves, in the order in which they start.
     pub moves: Vec<PlannedMove>,
-    /// The partitions that stay as they are, by the reason and the broker that should give them up.
+    /// The partitions that cannot be changed, keyed by the reason and by the broker that should give them up.
     pub hindered: BTreeMap<(Hindrance, Option<BrokerId>), Vec<TopicIdPartition>>,
-    /// The replicas and preferred leaders of each broker at the end.
+    /// The number of replicas and preferred leaders on each broker once the plan is complete.
     pub outcome: BTreeMap<BrokerId, (usize, usize)>,
-    /// The brokers that it gives replicas to, or might.
+    /// The brokers that the plan assigns replicas to, or might.
     pub open: Vec<BrokerId>,
 }
 
 impl PlannedMove {
-    /// The replicas that have to be copied.
+    /// Returns the number of replicas that have to be copied.
     pub fn copies(&self) -> usize {
         self.to.iter().filter(|id| !self.from.contains(id)).count()
     }
 }
 
-/// Plans the way from `image` to `goals`.
+/// Plans the moves that take the cluster from `image` to `goals`.
 pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePlan {
     let layout = ClusterLayout::new(image, goals, usage);
     let mut planner = ReplicaPlanner { open: layout.open(), layout, plan: MovePlan::default() };
@@ -105,7 +106,7 @@ impl ReplicaPlanner {
         self.layout.hosts[host].role == HostRole::Leaving
     }
 
-    /// True for a topic that loses replicas by a drain, and was even before its first move.
+    /// True if the topic loses replicas to a drain and was balanced before its first move.
     fn was_even(&self, topic: usize) -> bool {
         let mut counts = vec![0; self.layout.hosts.len()];
         for row in &self.layout.rows[self.layout.topics[topic].1.clone()] {
@@ -118,11 +119,11 @@ impl ReplicaPlanner {
         counted.len() > self.open.len() && least.zip(most).is_some_and(|(least, most)| most - least <= 1)
     }
 
-    /// Finds brokers for the replicas of a partition that are on leaving ones, and for those that it lacks.
+    /// Finds brokers for a partition's replicas that are on leaving brokers, and for its missing replicas.
     fn place_homeless(&mut self, row: usize, factor: usize) {
         let before = &self.layout.rows[row].before;
         let leaving = before.iter().copied().filter(|host| self.is_leaving(*host)).map(Some);
-        // One more than can ever be placed is enough to say so.
+        // Trying one more replica than can ever be placed is enough to report the problem.
         let missing = (before.len()..factor.min(self.layout.hosts.len() + 1)).map(|_| None);
         for from in leaving.chain(missing).collect::<Vec<_>>() {
             match self.new_home(&self.layout.rows[row], from) {
@@ -166,14 +167,14 @@ impl ReplicaPlanner {
         homes.min_by_key(|to| (layout.in_rack(row, *to, from), self.load(row, *to))).ok_or(Hindrance::Room)
     }
 
-    /// Orders the brokers that could take a replica of this partition.
+    /// Returns the sort key that ranks the brokers that could take a replica of this partition.
     fn load(&self, row: &PartitionRow, host: usize) -> (bool, u32, u32) {
         let layout = &self.layout;
         (row.had.contains(&host), layout.count(Holding::Replica, row.topic, host), layout.total(Holding::Replica, host))
     }
 
-    /// Moves replicas that share a rack to racks with fewer, as long as there are such.
-    /// `racks` has one open broker of each.
+    /// Moves replicas that share a rack to racks with fewer replicas, as long as such racks exist. `racks` holds one
+    /// open broker from each rack.
     fn spread_over_racks(&mut self, place: usize, racks: &[usize]) {
         loop {
             let layout = &self.layout;
@@ -192,7 +193,7 @@ impl ReplicaPlanner {
         }
     }
 
-    /// Moves the largest replicas off a broker that is above its limit, until it is below by the margin.
+    /// Moves the largest replicas off a broker that is above its disk limit, until it is below the limit by the margin.
     fn relieve(&mut self, from: usize) {
         let host = &self.layout.hosts[from];
         if host.room >= 0 {
@@ -226,7 +227,7 @@ impl ReplicaPlanner {
         }
     }
 
-    /// Evens out each topic and then the totals, first by what moves anyway.
+    /// Evens out each topic and then the totals, starting with the replicas that are moving anyway.
     fn equalize(&mut self, what: Holding, reaches: &[EqualizerScope], balance: bool) {
         for (topic, reach) in reaches.iter().enumerate() {
             equalize(&mut self.layout, what, Some(topic), EqualizerScope::Moving);
@@ -240,7 +241,7 @@ impl ReplicaPlanner {
         }
     }
 
-    /// A preferred leader that keeps its replica stays, unless it is leaving.
+    /// Chooses the preferred leader. The current one is retained if it keeps its replica and its broker is not leaving.
     fn choose_leader(&mut self, place: usize) {
         let row = &self.layout.rows[place];
         let kept = row.before.first().filter(|host| row.now.contains(host));
@@ -273,15 +274,15 @@ impl ReplicaPlanner {
         }
     }
 
-    /// Lists the moves: first the leaderships of leaving brokers that keep a replica, then their replicas, then the
-    /// other replicas, then the other leaderships. The brokers that get copies take turns.
+    /// Orders the moves: first the leaderships of leaving brokers that keep a replica, then the replicas of leaving
+    /// brokers, then the other replicas, then the other leaderships. The brokers that receive copies take turns.
     fn finish(mut self) -> MovePlan {
         let ClusterLayout { hosts, topics, rows, .. } = &self.layout;
         let mut turns = vec![[0_usize; 2]; hosts.len()];
         let mut moves = Vec::new();
         for row in rows {
             let arrival = row.arrivals().next();
-            // The order of the followers means nothing.
+            // The order of the followers is irrelevant.
             if arrival.is_none() && row.now.first() == row.before.first() {
                 continue;
             }

@@ -1,7 +1,8 @@
-//! Which brokers are down, since when, and which have not caught up since they returned.
+//! Tracks which brokers are down and since when, and which have not caught up since they returned.
 //!
-//! A new controller knows none of it: it counts from its own start, and takes every broker for one that has just
-//! returned. Only that a broker is gone is in the log. Pure: time is an argument.
+//! A new controller has none of this state: it measures time from its own start, and treats every broker as if it had
+//! just returned. The metadata log records only that a broker is considered permanently lost. Pure: time is passed as
+//! an argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,19 +21,19 @@ enum BrokerPresence {
     InSync,
 }
 
-/// What one controller has seen of the brokers.
+/// The availability of the brokers, as observed by one controller.
 #[derive(Clone, Default, Debug)]
 pub struct Presences {
-    /// With the broker epoch that it belongs to.
+    /// Each broker's state, with the broker epoch that it applies to.
     brokers: BTreeMap<BrokerId, (i64, BrokerPresence)>,
-    /// When a broker last came, went or caught up.
+    /// When a broker last joined, left or caught up.
     changed: Option<Instant>,
-    /// Those that have not been in all their ISRs since their start, because some partitions had no leader.
+    /// The brokers that have not rejoined all their ISRs since they started, because some partitions had no leader.
     returning: BTreeSet<BrokerId>,
 }
 
 impl Presences {
-    /// Follows an image. True if a broker has caught up with it.
+    /// Updates the state from a metadata image. Returns true if a broker has caught up as of this image.
     pub fn observe(&mut self, image: &ClusterImage, now: Instant) -> bool {
         let mut brokers = BTreeMap::new();
         let mut has_returned = false;
@@ -69,7 +70,7 @@ impl Presences {
         has_returned
     }
 
-    /// The registered brokers that have been down for `after`.
+    /// Returns the registered brokers that have been down for at least `after`.
     pub fn gone(&self, image: &ClusterImage, after: Duration, now: Instant) -> BTreeSet<BrokerId> {
         let noted: Vec<BrokerId> = parse_brokers(&BalancerNote::Gone.of(image).unwrap_or_default()).collect();
         let is_gone = |id: &BrokerId| match self.brokers.get(id) {
@@ -79,12 +80,13 @@ impl Presences {
         self.brokers.keys().copied().filter(is_gone).collect()
     }
 
-    /// How long no broker has come or gone.
+    /// Returns the time since a broker last joined or left.
     pub fn steady_for(&self, now: Instant) -> Duration {
         self.changed.map_or(Duration::ZERO, |changed| now.duration_since(changed))
     }
 
-    /// Which restart the moves have to wait for, as a sentence. They do not wait for the `excused` brokers.
+    /// Returns a message that describes the broker restart that moves have to wait for, if any. Moves do not wait for
+    /// the `excused` brokers.
     pub fn restart(&self, image: &ClusterImage, goals: &Goals, excused: &[BrokerId]) -> Option<String> {
         let is_awaited = |id| !goals.draining.contains(id) && !goals.gone.contains(id) && !excused.contains(id);
         self.brokers.iter().filter(|(id, _)| is_awaited(*id)).find_map(|(id, (_, presence))| match presence {
@@ -115,8 +117,8 @@ impl Presences {
     }
 }
 
-/// The brokers with a replica that is not in its ISR, of partitions with a leader or of those without. One that is
-/// being added was never in it.
+/// Returns the brokers that have a replica outside its ISR, among the partitions with or without a leader, as selected
+/// by `has_leader`. A replica that is being added is ignored, because it was never in the ISR.
 fn behind(image: &ClusterImage, has_leader: bool) -> BTreeSet<BrokerId> {
     let mut behind = BTreeSet::new();
     let partitions = image.topics.iter().flat_map(|topic| &topic.partitions);

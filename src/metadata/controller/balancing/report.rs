@@ -1,4 +1,4 @@
-//! The plan and the moves under way, as users are told of them. Pure.
+//! Builds the user-facing report of the balancing plan and the moves in progress. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use ottla_base::ids::{BrokerId, TopicId, TopicIdPartition};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{PartitionNote, own_moves};
 
-/// Plans, and reports with the first `moves_named` moves. It does not know whether the balancer rests. The `absent`
-/// brokers are down for longer than a restart takes.
+/// Computes a plan and returns a report that lists its first `moves_named` moves. The report does not say whether the
+/// balancer is waiting. `absent` holds the brokers that have been down for longer than a restart takes.
 pub fn report(
     image: &ClusterImage,
     (goals, policy): (&Goals, &BalancePolicy),
@@ -48,14 +48,14 @@ pub fn report(
     }
 }
 
-/// The controller's reassignments, each with the bytes that it has copied.
+/// Returns the reassignments started by the controller, each with the bytes copied so far.
 fn under_way(image: &ClusterImage, usage: &ClusterUsage) -> Vec<(PlannedMove, u64)> {
     let begun = |(topic, index, _)| {
         let partition = image.topics.by_id(topic)?.partition(index)?;
         let [from, to] = [&partition.adding, &partition.removing].map(|apart| without(&partition.replicas, apart));
         let bytes = usage.partition_bytes(topic, index, partition);
         let copied = partition.adding.first().map_or(bytes, |id| usage.copied_bytes(topic, index, *id).min(bytes));
-        // One that has ended counts until its leader is elected.
+        // A completed reassignment is still counted until its leader is elected.
         Some((PlannedMove { topic, index, from, to, bytes }, if partition.is_reassigning() { copied } else { 0 }))
     };
     own_moves(image).into_iter().filter_map(begun).collect()

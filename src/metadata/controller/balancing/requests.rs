@@ -1,4 +1,4 @@
-//! What users have requested, and what their other requests mean for the balancer. Pure.
+//! The draining and balancing that users have requested, and how their other requests affect the balancer. Pure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use ottla_image::balancing::{self as notes, BalancerNote, PartitionNote, join_br
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
 
-/// The settings `ottla.balance.*` as they are in force on the controller's node.
+/// The effective `ottla.balance.*` settings on the controller's node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BalancePolicy {
     pub is_continuous: bool,
@@ -22,18 +22,18 @@ pub struct BalancePolicy {
     pub gone_after: Duration,
 }
 
-/// What a plan is made for.
+/// The goals that a plan must achieve.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Goals {
     pub draining: BTreeSet<BrokerId>,
     /// Registered brokers that have been down for too long.
     pub gone: BTreeSet<BrokerId>,
-    /// False: only the draining brokers are emptied.
+    /// If false, the plan only empties the draining brokers.
     pub balance: bool,
-    /// The least number of replicas.
+    /// The minimum replication factor.
     pub factor: usize,
     pub disk_percent_max: u8,
-    /// Pins and earlier moves count. A run that is only supposed begins without them.
+    /// Whether pins and earlier moves are taken into account. A dry run starts without them.
     pub remembers: bool,
 }
 
@@ -63,7 +63,7 @@ impl Goals {
         self.gone.contains(&id) || image.brokers.by_id(id).is_none()
     }
 
-    /// The brokers that take replicas, or will when they are back.
+    /// Returns the brokers that accept replicas, or will once they are back up.
     pub fn members(&self, image: &ClusterImage) -> Vec<BrokerId> {
         let ids = image.brokers.iter().filter(|broker| broker.takes_partitions()).map(|broker| broker.id);
         ids.filter(|id| !self.draining.contains(id) && !self.gone.contains(id)).collect()
@@ -76,22 +76,22 @@ impl Goals {
     }
 }
 
-/// The brokers that take no new replica, and give up all.
+/// Returns the draining brokers, which accept no new replicas and give up all existing ones.
 pub fn draining(image: &ClusterImage) -> BTreeSet<BrokerId> {
     draining_in(&image.settings.of(ResourceKind::Broker, ""))
 }
 
-/// The least replication factor of the run that was ordered; `None` if none was.
+/// Returns the minimum replication factor of the requested balancing run, or `None` if no run was requested.
 pub fn run_factor(image: &ClusterImage) -> Option<usize> {
     run_factor_in(&image.settings.of(ResourceKind::Broker, ""))
 }
 
-/// As [`run_factor`], for a cluster that has these dynamic settings.
+/// Like [`run_factor`], for a cluster with the given dynamic settings.
 pub fn run_factor_in(cluster: &SettingMap) -> Option<usize> {
     is_run(cluster).then(|| cluster.get(BALANCE_ONCE_FACTOR).and_then(|text| text.trim().parse().ok()).unwrap_or(1))
 }
 
-/// The records that end a run.
+/// Returns the records that end a balancing run.
 pub fn end_run(image: &ClusterImage) -> Vec<MetadataRecord> {
     let cluster = image.settings.of(ResourceKind::Broker, "");
     let keys = [BALANCE_ONCE, BALANCE_ONCE_FACTOR].into_iter().filter(|key| cluster.contains_key(*key));
@@ -110,8 +110,8 @@ pub fn has_replicas(image: &ClusterImage, id: BrokerId) -> bool {
     image.topics.iter().any(|topic| topic.partitions.iter().any(|partition| partition.replicas.contains(&id)))
 }
 
-/// What a change of the cluster's settings to `next` entails; `names` says whether it names a key. A new request ends a
-/// pause, and a new run forgets the pins and the earlier moves.
+/// Returns the records implied by changing the cluster settings to `next`. `names` says whether the change names a
+/// given key. A new request ends a pause, and a new run discards the pins and the history of earlier moves.
 pub fn on_settings(
     image: &ClusterImage,
     next: &SettingMap,

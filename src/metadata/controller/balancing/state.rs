@@ -1,4 +1,5 @@
-//! What the balancer's task shares with the questions of brokers, and when it has to rest.
+//! The state that the balancer task shares with queries from brokers, and the conditions under which the balancer must
+//! wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -18,28 +19,29 @@ use ottla_base::sabotage;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::BalancerNote;
 
-/// How long continuous balancing waits after a broker has come or gone: others may follow.
+/// How long continuous balancing waits after a broker joins or leaves, because others may follow.
 const SETTLING: Duration = Duration::from_secs(10);
-/// How long a new controller waits for the usage of brokers. Those of older releases report none.
+/// How long a new controller waits for the brokers' disk usage reports. Brokers on older releases send none.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a new plan waits for reports that know of the last moves.
+/// How long a new plan waits for usage reports that reflect the latest moves.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A partition whose only replica has been down for longer counts as an obstacle that does not pass by itself.
+/// A partition whose only replica has been down for longer than this is reported as an obstacle that will not resolve
+/// itself.
 const RESTART_MAX: Duration = Duration::from_secs(30);
-/// The least that moves wait for a broker to catch up.
+/// The minimum time that moves wait for a broker to catch up.
 const CATCHING_UP_MIN: Duration = Duration::from_mins(30);
-/// How long nothing starts after a user has cancelled a move.
+/// How long no move starts after a user has cancelled one.
 pub const CANCEL_PAUSE: Duration = Duration::from_secs(600);
 
-/// Gives the settings that are in force.
+/// Returns the effective balancing settings.
 pub type BalancePolicySource = Box<dyn Fn() -> BalancePolicy + Send + Sync>;
 
-/// The balancer of one node.
+/// The balancer state of one node.
 #[derive(Default)]
 pub struct BalancerState {
     pub policy: OnceLock<BalancePolicySource>,
     pub seen: Mutex<BalancerSight>,
-    /// Held while a plan is made for a question.
+    /// Held while a plan is computed for a query.
     answering: tokio::sync::Mutex<()>,
 }
 
@@ -48,12 +50,13 @@ pub struct BalancerState {
 pub struct BalancerSight {
     pub presences: Presences,
     pub usage: ClusterUsage,
-    /// When each broker last reported it.
+    /// When each broker last reported its disk usage.
     pub reported: BTreeMap<BrokerId, Instant>,
 }
 
 impl BalancerState {
-    /// Plans for a question, on the image that is the newest when its turn comes. `None` while the node starts.
+    /// Computes a plan for a query, using the latest image at the time the query gets its turn. Returns `None` while
+    /// the node is starting.
     pub async fn answer(
         &self,
         env: &Env,
@@ -83,18 +86,19 @@ impl BalancerState {
 }
 
 impl BalancerSight {
-    /// True if an active broker has not reported since moves ended at `ended`: its disk is not what it has said.
+    /// True if an active broker has not reported since moves ended at `ended`, so its reported disk usage is stale.
     pub fn is_outdated(&self, image: &ClusterImage, ended: Instant, now: Instant) -> bool {
         let is_old = |(id, at): (&BrokerId, &Instant)| image.brokers.is_active(*id) && *at < ended;
         now.duration_since(ended) < REPORT_TIMEOUT && self.reported.iter().any(is_old)
     }
 
-    /// The brokers that are down for longer than a restart takes.
+    /// Returns the brokers that have been down for longer than a restart takes.
     pub fn absent(&self, image: &ClusterImage, policy: &BalancePolicy, now: Instant) -> BTreeSet<BrokerId> {
         self.presences.gone(image, RESTART_MAX.min(policy.gone_after), now)
     }
 
-    /// The brokers for which waiting is in vain. A full one cannot catch up, and only moves can relieve it.
+    /// Returns the brokers that are not worth waiting for. A broker with a full disk cannot catch up, and only moves
+    /// can free its space.
     pub fn stalled(&self, policy: &BalancePolicy, now: Instant) -> Vec<BrokerId> {
         let overfull = self.usage.overfull(policy.disk_percent_max);
         let is_fresh = |at: &Instant| now.duration_since(*at) < REPORT_TIMEOUT;
@@ -102,7 +106,7 @@ impl BalancerSight {
         self.presences.stalled(full, policy.gone_after.max(CATCHING_UP_MIN), now)
     }
 
-    /// Why no move may start, as a sentence.
+    /// Returns a message that explains why no move may start, or `None` if moves may start.
     pub fn resting(
         &self,
         image: &ClusterImage,

@@ -1,8 +1,8 @@
-//! The requests by which the balancer carries out a plan, and keeps its notes.
+//! The controller requests with which the balancer executes a plan and maintains its notes.
 //!
-//! Invariants: a reassignment of the balancer adds one replica, and removes at most one once that is in sync. So
-//! neither its end nor its cancelling makes an ISR smaller. A move starts only if the requests, the brokers and its
-//! partition are still as they were when it was planned. Pure.
+//! Invariants: each reassignment by the balancer adds one replica, and removes at most one after the new one is in
+//! sync. So neither completing nor cancelling it shrinks an ISR. A move starts only if the user requests, the brokers
+//! and its partition are unchanged since it was planned. Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,24 +20,24 @@ use ottla_image::balancing::{
     BalancerNote, MoveReason, PartitionNote, is_own_move, join_brokers, own_move_record, own_moves, parse_brokers,
 };
 
-/// Notes of partitions that one request deletes.
+/// The maximum number of partition notes that one request deletes.
 const FORGOTTEN_MAX: usize = 5000;
 
-/// End the moves that are done or no longer wanted, and bring the notes up to date.
+/// Ends the moves that are complete or no longer wanted, and updates the balancer's notes.
 pub struct KeepNotes {
     pub goals: Goals,
     pub policy: BalancePolicy,
     /// The brokers to which nothing more may be copied.
     pub overfull: Vec<BrokerId>,
-    /// Those that are down for longer than a restart takes.
+    /// The brokers that have been down for longer than a restart takes.
     pub absent: BTreeSet<BrokerId>,
     pub is_pause_over: bool,
-    /// Nothing has moved for so long that a replica may return to where it was.
+    /// True if nothing has moved for so long that a replica may return to a broker that it has left.
     pub forgets: bool,
 }
 
 impl ControllerRequest for KeepNotes {
-    /// False if the requests have changed, or more is to be deleted: ask again.
+    /// False if the user requests have changed or more notes remain to be deleted. The caller should then retry.
     type Answer = bool;
 
     fn decide(self, round: &mut Round) -> bool {
@@ -58,17 +58,17 @@ impl ControllerRequest for KeepNotes {
     }
 }
 
-/// Start the next reassignment of each of these moves.
+/// Starts the next reassignment of each of these moves.
 pub struct StartMoves {
     pub goals: Goals,
     pub policy: BalancePolicy,
-    /// The brokers that the plan counts on.
+    /// The brokers that the plan relies on.
     pub open: Vec<BrokerId>,
     pub moves: Vec<PlannedMove>,
 }
 
 impl ControllerRequest for StartMoves {
-    /// For each move that was started, what is left of it. `None` if the plan is out of date.
+    /// The remainder of each move that was started, or `None` if the plan is out of date.
     type Answer = Option<Vec<PlannedMove>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
@@ -81,7 +81,7 @@ impl ControllerRequest for StartMoves {
     }
 }
 
-/// End the run, which has nothing left to move.
+/// Ends the balancing run, which has nothing left to move.
 pub struct EndRun {
     pub goals: Goals,
     pub policy: BalancePolicy,
@@ -98,8 +98,8 @@ impl ControllerRequest for EndRun {
     }
 }
 
-/// Cancels a move whose reason has ended, whose new broker cannot take it, or that has no replica left to copy from.
-/// At its end the preferred replica leads.
+/// Cancels a move whose reason no longer applies, whose new broker cannot take the replica, or that has no replica left
+/// to copy from. When a move ends, the preferred replica is elected leader.
 fn end_move(round: &mut Round, requested: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
     let image = round.image();
     let goals = &requested.goals;
@@ -132,7 +132,8 @@ fn end_move(round: &mut Round, requested: &KeepNotes, (topic, index): (TopicId, 
     round.accept(change.into_iter().chain([own_move_record(topic, index, None)]).collect());
 }
 
-/// Pins last while balancing is on. It begins with those of the reassignments that users have under way.
+/// Keeps pins only while balancing is enabled. When balancing starts, the partitions that users are reassigning are
+/// pinned.
 fn keep_pins(round: &mut Round, is_on: bool) -> bool {
     if is_on && BalancerNote::On.of(round.image()).is_some() {
         return true;
@@ -155,7 +156,7 @@ fn keep_pins(round: &mut Round, is_on: bool) -> bool {
     true
 }
 
-/// Where replicas were counts only as long as the same brokers take replicas.
+/// Keeps the history of replica locations only as long as the same set of brokers accepts replicas.
 fn keep_members(round: &mut Round, goals: &Goals, forgets: bool) -> bool {
     let members = (!goals.is_empty()).then(|| join_brokers(&goals.members(round.image())));
     if !forgets && (members.is_none() || members == BalancerNote::Members.of(round.image())) {
@@ -168,7 +169,7 @@ fn keep_members(round: &mut Round, goals: &Goals, forgets: bool) -> bool {
     is_done
 }
 
-/// Deletes a note of the partitions of some topics. False if more are left.
+/// Deletes `note` from the partitions of the topics that `is_meant` selects. Returns false if more remain.
 fn forget(round: &mut Round, note: PartitionNote, is_meant: impl Fn(TopicId) -> bool) -> bool {
     let meant = note.all(round.image()).filter(|(topic, _, _)| is_meant(*topic)).take(FORGOTTEN_MAX);
     let records: Vec<_> = meant.map(|(topic, index, _)| note.record(topic, index, None)).collect();
@@ -225,8 +226,8 @@ fn reason(image: &ClusterImage, goals: &Goals, plan: &Plan<'_>) -> MoveReason {
     }
 }
 
-/// The replicas after the next reassignment. Of several exchanges that keep the rack rule, the one that gains least
-/// comes first: a better one could take the only rack to which another replica may go.
+/// Returns the replicas after the next reassignment. If several swaps satisfy the rack rule, the one that gains least
+/// comes first, because a better one could take the only rack to which another replica may move.
 fn next_replicas(image: &ClusterImage, PlannedMove { from, to, .. }: &PlannedMove) -> Vec<BrokerId> {
     let arriving = without(to, from);
     let departing = without(from, to);

@@ -1,8 +1,8 @@
-//! The task of the active controller that follows the brokers, plans, and starts the next moves. It also returns the
-//! leaderships to a broker that has caught up.
+//! The balancer task on the active controller, which monitors the brokers, computes plans and starts the next moves. It
+//! also returns leaderships to a broker that has caught up.
 //!
-//! Invariant: a plan is only a cache. The next controller makes its own from the image, and the notes keep it from
-//! undoing what this one did.
+//! Invariant: a plan is only a cache. The next controller computes its own from the image, and the balancer's notes
+//! keep it from undoing this controller's work.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{BalancerNote, is_own_move, own_moves};
 
-/// The longest pause between two looks at a cluster of several brokers.
+/// The maximum interval between two checks of a cluster with several brokers.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Where replicas were is forgotten when nothing has moved for so long.
+/// The history of replica locations is discarded when nothing has moved for this long.
 const MEMORY: Duration = Duration::from_secs(3600);
-/// A plan is made anew at this age, since disks fill meanwhile.
+/// A plan is recomputed at this age, because disks fill up in the meantime.
 const PLAN_AGE_MAX: Duration = Duration::from_secs(60);
-/// Changes of preferred leaders that one request makes.
+/// The maximum number of preferred leader changes in one request.
 const REORDERS_MAX: usize = 200;
 
-/// Runs for ever.
+/// Runs the balancer task forever.
 pub async fn run(tasks: ControllerTasks) {
     let mut active = tasks.requests.active.clone();
     let mut images = tasks.published.watch();
@@ -44,7 +44,7 @@ pub async fn run(tasks: ControllerTasks) {
             if let Err(refused) = balancer.look(&image).await {
                 tracing::debug!(%refused, "replica balancing failed, retrying");
             }
-            // A look may walk all partitions.
+            // A check may iterate over all partitions.
             tasks.env().sleep(Duration::from_millis(20 + image.topics.partition_count() as u64 / 500)).await;
             let pause = if image.brokers.len() > 1 { LOOK_INTERVAL } else { MEMORY };
             tasks.env().timeout(pause, images.changed()).await;
@@ -53,7 +53,7 @@ pub async fn run(tasks: ControllerTasks) {
     }
 }
 
-/// What is left of a plan.
+/// The remaining moves of a plan.
 struct MoveQueue {
     goals: Goals,
     members: Vec<BrokerId>,
@@ -66,7 +66,7 @@ struct MoveQueue {
 struct ReplicaBalancer<'a> {
     tasks: &'a ControllerTasks,
     queue: Option<MoveQueue>,
-    /// Since when this controller knows of the pause.
+    /// When this controller first saw the pause.
     paused: Option<Instant>,
     last_move: Instant,
     /// When a move was last seen to end.
@@ -167,7 +167,7 @@ impl ReplicaBalancer<'_> {
 impl MoveQueue {
     fn is_current(&self, image: &ClusterImage, goals: &Goals, now: Instant) -> bool {
         let is_done = self.moves.is_empty() && own_moves(image).is_empty();
-        // A run ends only on a new plan that is empty.
+        // A run ends only when a freshly computed plan is empty.
         let must_confirm = is_done && (self.has_started || run_factor(image).is_some());
         let at_rest = Duration::from_secs(2 + image.topics.partition_count() as u64 / 2000);
         let age_max = if self.moves.is_empty() { at_rest } else { PLAN_AGE_MAX };
@@ -178,7 +178,8 @@ impl MoveQueue {
             && now.duration_since(self.made) < age_max
     }
 
-    /// Takes the first moves, up to `copies_max` that copy. One whose partition is still on its way waits.
+    /// Dequeues the next moves, of which at most `copies_max` copy data. A move whose partition is still being
+    /// reassigned stays queued.
     fn take_next(&mut self, image: &ClusterImage, copies_max: usize) -> Vec<PlannedMove> {
         let mut next = Vec::new();
         let mut waiting = Vec::new();
@@ -207,7 +208,7 @@ pub(super) fn has_move_ended(before: &ClusterImage, after: &ClusterImage) -> boo
     })
 }
 
-/// True if work that has ended has left notes that [`KeepNotes`] deletes at once.
+/// True if finished work has left notes that [`KeepNotes`] deletes immediately.
 fn has_open_notes(image: &ClusterImage) -> bool {
     let notes = [BalancerNote::On, BalancerNote::Paused, BalancerNote::Gone];
     notes.iter().any(|note| note.of(image).is_some()) || !own_moves(image).is_empty()

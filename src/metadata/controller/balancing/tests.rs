@@ -1,5 +1,5 @@
-//! The planner and its steps on made-up clusters: examples, and random ones that are planned anew after every few
-//! moves, as by a controller that changes all the time.
+//! Tests the planner and its steps on synthetic clusters: fixed examples, and random clusters that are replanned every
+//! few moves, as if the active controller kept changing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

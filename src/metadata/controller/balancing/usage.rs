@@ -1,4 +1,4 @@
-//! How full the brokers are, and how large their partitions, as they last reported it. None of it is in the log. Pure.
+//! The disk usage and partition sizes that the brokers last reported. None of this is stored in the metadata log. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_image::partitions::PartitionRegistration;
 
-/// The largest replicas of a broker are reported one by one, the others as their mean.
+/// How many of a broker's largest replicas are reported individually. Only the mean size of the others is reported.
 const REPLICAS_NAMED_MAX: usize = 500;
 
-/// What one broker reports.
+/// One broker's disk usage report.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerUsage {
     log_bytes: u64,
-    /// What the broker may still write; `None` if its disks do not tell.
+    /// The bytes that the broker can still write, or `None` if its disks do not report free space.
     free_bytes: Option<u64>,
     /// Topic id, partition and bytes, in this order.
     largest: Vec<(u128, PartitionIndex, u64)>,
@@ -28,7 +28,7 @@ pub struct BrokerUsage {
 pub struct ClusterUsage(BTreeMap<BrokerId, Arc<BrokerUsage>>);
 
 impl BrokerUsage {
-    /// The report of a broker with replicas of these sizes.
+    /// Builds the report for a broker with replicas of these sizes.
     pub fn new(mut replicas: Vec<(TopicId, PartitionIndex, u64)>, free_bytes: Option<u64>) -> BrokerUsage {
         let log_bytes = replicas.iter().map(|(_, _, bytes)| bytes).sum();
         replicas.sort_unstable_by_key(|(topic, index, bytes)| (std::cmp::Reverse(*bytes), *topic, *index));
@@ -44,7 +44,8 @@ impl BrokerUsage {
         self.log_bytes
     }
 
-    /// What the replicas could take. Other files on the same disk are not the broker's to move, so they do not count.
+    /// Returns the space that replicas could occupy in total. Other files on the same disk are excluded, because the
+    /// broker cannot move them.
     pub fn capacity(&self) -> Option<u64> {
         Some(self.free_bytes?.saturating_add(self.log_bytes))
     }
@@ -64,7 +65,8 @@ impl ClusterUsage {
         self.0.get(&broker).map(|usage| &**usage)
     }
 
-    /// The brokers that are nearer to a full disk than to their limit. A partition may grow while it is copied.
+    /// Returns the brokers whose disk usage is closer to 100% than to the limit. A partition may grow while it is being
+    /// copied.
     pub fn overfull(&self, percent_max: u8) -> Vec<BrokerId> {
         let is_overfull = |usage: &BrokerUsage| {
             let limit = |capacity| u128::from(capacity) * (100 + u128::from(percent_max));
@@ -79,7 +81,7 @@ impl ClusterUsage {
         named.or_else(|| Some(self.of(partition.leader?)?.mean_of_others)).unwrap_or(0)
     }
 
-    /// What a replica that is being added is known to have.
+    /// Returns the bytes known to have been copied to a replica that is being added.
     pub fn copied_bytes(&self, topic: TopicId, index: PartitionIndex, broker: BrokerId) -> u64 {
         self.of(broker).and_then(|usage| usage.named(topic, index)).unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! A job from its request to its completion, on a made-up cluster of three brokers.
+//! Tests a job from request to completion, on a synthetic cluster of three brokers.
 
 use super::*;
 use crate::controller::rules::Rules;

@@ -1,4 +1,5 @@
-//! Runs move into an index and back out of the manifest without a gap, and snapshots keep what is left of them.
+//! Tests that runs move into an index and later out of the manifest without a gap, and that snapshots preserve what
+//! remains of them.
 
 use super::*;
 use crate::controller::rules::Rules;

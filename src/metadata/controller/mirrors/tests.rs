@@ -1,4 +1,4 @@
-//! The changes of a mirror, one after the other, on a made-up cluster of two brokers.
+//! Tests a sequence of mirror changes on a synthetic cluster of two brokers.
 
 use super::*;
 use crate::controller::rules::Rules;

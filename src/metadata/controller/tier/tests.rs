@@ -1,4 +1,5 @@
-//! The controller takes runs only from the leader, at the end, and in a pack that is still begun.
+//! Tests that the controller accepts runs only from the leader, at the end of the log, and in a pack that is still in
+//! the begun state.
 
 use super::*;
 use crate::controller::manifest::ManifestChange;

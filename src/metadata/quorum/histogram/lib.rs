@@ -1,7 +1,7 @@
-//! Histograms by powers of two, with the interface that openraft asks of `base2histogram`.
+//! Histograms with power-of-two buckets, with the interface that openraft expects from `base2histogram`.
 //!
-//! The crate of that name builds 28 MB of tables when the first histogram is made, half of what an idle broker took.
-//! Here a value is counted by the number of its bits: 65 counters, no table.
+//! The original crate builds 28 MB of tables when the first histogram is created, which was half the memory of an idle
+//! broker. Here a value is bucketed by its bit length, which needs 65 counters and no table.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -51,12 +51,12 @@ impl<T> Histogram<T> {
         *bucket = bucket.saturating_add(count);
     }
 
-    /// Values counted.
+    /// Returns the number of recorded values.
     pub fn total(&self) -> u64 {
         self.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The largest value of the bucket in which the share `rank` of all values ends; 0 if nothing was counted.
+    /// Returns the largest value of the bucket that contains the quantile `rank`, or 0 if nothing was recorded.
     pub fn percentile(&self, rank: f64) -> u64 {
         let wanted = (self.total() as f64 * rank).ceil() as u64;
         let mut seen = 0u64;
@@ -96,7 +96,7 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Several histograms, each with its name: a line for each.
+/// Several named histograms, displayed one per line.
 pub struct AsciiChart<T = ()>(Vec<(String, Histogram<T>)>);
 
 impl<T> Default for AsciiChart<T> {

@@ -1,4 +1,4 @@
-//! Requests about delegation tokens, as text.
+//! The delegation token requests in test scripts.
 
 use std::fmt::Debug;
 

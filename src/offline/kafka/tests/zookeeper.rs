@@ -1,4 +1,4 @@
-//! Imports of a cluster with ZooKeeper, whose files are made by hand.
+//! Tests the import of a ZooKeeper-based cluster, using hand-built files.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Erased records on leaders and followers: before, during and after the pass.
+//! Tests of erased records on leaders and followers: before, during and after the rewrite pass.
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;

@@ -1,5 +1,5 @@
-//! A partition that moves between three disks while clients use it, disks fail or are missing, and the power fails at
-//! any time.
+//! Tests of a partition that moves between three disks while clients use it, disks fail or are missing, and the power
+//! fails at arbitrary times.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

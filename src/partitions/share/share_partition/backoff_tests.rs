@@ -1,4 +1,4 @@
-//! A share partition with back-off.
+//! Tests of a share partition with back-off.
 
 use super::*;
 use crate::share::LogBatch;

@@ -1,4 +1,4 @@
-//! Share partitions by hand, and at random beside what must hold.
+//! Share partition tests: handwritten cases, and randomized runs that check the invariants.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Every byte of a value file, changed or lost: what an examination says.
+//! Tests of what a check reports when each byte of a value file is changed or lost.
 
 use std::fs;
 

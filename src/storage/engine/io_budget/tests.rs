@@ -1,4 +1,4 @@
-//! The budget beside a model of a volume that serves all operations in order.
+//! Tests of the I/O budget against a model of a volume that serves all operations in order.
 
 use super::IoClass::*;
 use super::*;

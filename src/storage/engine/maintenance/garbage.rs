@@ -1,8 +1,8 @@
-//! Which files are rewritten for their dead bytes, and how urgently. Pure.
+//! Decides which files are rewritten to reclaim their dead bytes, and how urgently. Pure.
 //!
-//! The dead bytes of a directory are kept within a third of its live bytes plus one file, and within three times the
-//! live bytes plus one file while its disk is saturated (`docs/operate/sizing.md`). Below that, files are left to die
-//! by themselves, because copying what retention is about to delete is wasted.
+//! A directory's dead bytes are kept within a third of its live bytes plus one file, or within three times the live
+//! bytes plus one file while its disk is saturated (`docs/operate/sizing.md`). Below that, files are left to expire on
+//! their own, because copying data that retention is about to delete is wasted work.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use ottla_base::ids::WallMillis;
 pub(super) enum RewriteReason {
     /// The directory has too many dead bytes.
     Needed,
-    /// It has held deleted batches for `ottla.reclaim.delay.max.ms`.
+    /// The file has held deleted batches for `ottla.reclaim.delay.max.ms`.
     Late,
-    /// Only if the allowance covers it.
+    /// The rewrite is optional, and happens only if the allowance covers it.
     Wanted,
 }
 
-/// The state of a directory's space.
+/// A directory's space usage, which determines the files to rewrite.
 pub(super) struct GarbageJudge<'a> {
     pub rules: &'a MaintenanceRules,
     pub now_ms: WallMillis,
@@ -34,13 +34,14 @@ pub(super) struct GarbageJudge<'a> {
     pub is_space_wanted: bool,
 }
 
-/// True if retention is about to empty a file. It may be late by its check interval, or have been changed since.
+/// True if retention is about to empty a file. Retention may be late by its check interval, or may have been
+/// reconfigured since the estimate.
 pub(super) fn expires_soon(row: &FileRow, now_ms: WallMillis) -> bool {
     row.expires_ms.abs_diff(now_ms) <= SOON_MS as u64
 }
 
 impl GarbageJudge<'_> {
-    /// `None` if the file is left alone.
+    /// The reason to rewrite a file; `None` if there is none.
     pub(super) fn reason(&self, row: &FileRow) -> Option<RewriteReason> {
         self.reason_of_space(row).into_iter().chain(self.is_late(row).then_some(RewriteReason::Late)).min()
     }

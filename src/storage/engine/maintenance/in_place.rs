@@ -17,9 +17,11 @@ use crate::engine::values::UnsealedFile;
 use crate::engine::write::StorageFailure;
 use ottla_base::sabotage::{self, RepairSabotage};
 
-/// Files share a commit up to this many row changes, because a busy lane takes long for each commit.
+/// Several files share one commit, up to this many row changes, because each commit takes a long time on a busy write
+/// queue.
 const COMMIT_OPS: usize = 8192;
-/// A file with fewer blocks is no reason to change the format of its directory, unless it is to be marked as unsorted.
+/// A file with fewer blocks than this does not justify a format upgrade of its directory, unless it is to be marked as
+/// unsorted.
 const PACKED_BLOCKS_MIN: usize = 1024;
 
 /// The files whose rows are not committed yet.
@@ -30,7 +32,8 @@ pub(super) struct InPlaceFiles {
 }
 
 impl InPlaceFiles {
-    /// Seals the batches that still lie in `file`. A file that `is_unsorted` is sorted when the disk has room.
+    /// Seals the batches that remain in `file`. If `is_unsorted` is set, the file is sorted later, when the disk has
+    /// spare capacity.
     pub(super) async fn add(
         &mut self,
         work: &mut Work<'_>,
@@ -60,7 +63,8 @@ impl InPlaceFiles {
         }
         let row = add_file(&mut self.edits, file.number, &blocks, &ranges, expires_ms);
         if file.values_bytes != Some(row.live) && !sabotage::on_in_repair(RepairSabotage::CopiesForgotten) {
-            // A batch that was copied out counts as deleted here: its copy may be deleted at any time.
+            // A batch that was copied out is treated as deleted in this file, because its copy may be deleted at any
+            // time.
             row.stored = row.live.max(file.values_bytes.unwrap_or(file.bytes));
             row.note_deletion(now_ms - (work.env.now() - file.begun).as_millis() as i64);
         }

@@ -1,8 +1,8 @@
-//! Which files with small blocks are merged.
+//! Selects the files with small blocks that are merged.
 //!
-//! A slow partition gets a small block with each sealing. Such files are sorted into tiers by the bytes that they hold
-//! of each log, and a tier is merged once that leaves a quarter of its blocks, so a batch is copied a logarithmic
-//! number of times. When sealing has paused, all tiers are merged as far as the allowance goes.
+//! A low-throughput partition gets a small block from each sealing. Files with such blocks are grouped into tiers by
+//! the bytes that they hold per log. A tier is merged once merging would reduce its blocks to a quarter, so a batch is
+//! copied a logarithmic number of times. When sealing is idle, all tiers are merged as far as the allowance permits.
 
 use super::rules::Lifetime;
 use super::work::{Fragment, Ledger, Work};
@@ -12,20 +12,20 @@ use crate::engine::value_format::FileNumber;
 use crate::engine::write::StorageFailure;
 use crate::keys::LogNumber;
 
-/// The most files in one merge, and the most that are looked at for it.
+/// The maximum number of files in one merge, and the maximum number of candidates considered for it.
 const FILES_MAX: usize = 256;
 const CANDIDATES_MAX: usize = 4 * FILES_MAX;
 
 /// Which files may be merged with each other.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MergeScope {
-    /// Those of this tier, for a gain of 4.
+    /// The files of this tier, if merging reduces the number of runs by a factor of 4.
     Tier(u32),
-    /// All with small blocks, for a gain of 1.5.
+    /// All files with small blocks, if merging reduces the number of runs by a factor of 1.5.
     All,
 }
 
-/// A file with the class of its lifetimes and its logs.
+/// A file, with its lifetime class and its logs.
 struct MergeCandidate {
     class: (bool, bool, Option<u32>),
     file: FileNumber,
@@ -33,7 +33,7 @@ struct MergeCandidate {
     logs: Vec<LogNumber>,
 }
 
-/// Files whose merge is worth its cost, and their bytes, which are at most `bytes_max`.
+/// Selects files that are worth merging. Returns them with their total size, which is at most `bytes_max`.
 pub(super) fn files_to_merge(
     work: &Work<'_>,
     ledger: &Ledger,
@@ -60,7 +60,7 @@ pub(super) fn files_to_merge(
         candidates.push(((candidate.class, lifetime.topic, candidate.logs.first().copied()), candidate));
     }
     work.note_rows(candidates.len());
-    // A sealing with many logs makes several files. Those that begin with the same logs belong together.
+    // A sealing with many logs creates several files. Files that begin with the same logs belong together.
     candidates.sort_by_key(|(order, _)| *order);
     let candidates: Vec<_> = candidates.into_iter().map(|(_, candidate)| candidate).collect();
     let mut merges = candidates.chunk_by(|one, next| one.class == next.class).flat_map(|all| fitting(all, bytes_max));
@@ -71,7 +71,7 @@ pub(super) fn files_to_merge(
     Ok(merge.map(|merge| (merge.iter().map(|it| it.file).collect(), merge.iter().map(|it| it.bytes).sum())))
 }
 
-/// Splits files into merges.
+/// Splits `files` into groups that each fit into one merge.
 fn fitting(mut files: &[MergeCandidate], bytes_max: u64) -> impl Iterator<Item = &[MergeCandidate]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -80,7 +80,8 @@ fn fitting(mut files: &[MergeCandidate], bytes_max: u64) -> impl Iterator<Item =
     })
 }
 
-/// The runs of logs that `files` hold, for each run that their merge would hold.
+/// The gain of a merge: the number of per-log runs in `files`, divided by the number that would remain after merging
+/// them.
 fn gain_of(files: &[MergeCandidate]) -> f64 {
     let mut logs: Vec<_> = files.iter().flat_map(|file| &file.logs).collect();
     let runs = logs.len();

@@ -1,9 +1,9 @@
-//! The upkeep of a data directory: it seals value files, applies cuts to blocks, gives dead bytes back, and sorts
-//! and merges blocks when the disk has room.
+//! Storage maintenance of a data directory: it seals value files, applies range tombstones to blocks, reclaims dead
+//! bytes, and sorts and merges blocks when the disk has spare capacity.
 //!
-//! Invariants: one upkeep runs at a time, and only it changes blocks and their files. Each step is one commit, made
-//! after the bytes that it names are on stable storage, so a crash at any point loses nothing. Its work follows the
-//! bytes that were written and deleted, not those that are stored.
+//! Invariants: only one maintenance run is active at a time, and nothing else changes blocks and their files. Each step
+//! is one commit, made after the bytes that it references are on stable storage, so a crash at any point loses nothing.
+//! The work is proportional to the bytes written and deleted, not to the bytes stored.
 
 mod garbage;
 mod in_place;

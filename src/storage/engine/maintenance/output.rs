@@ -1,8 +1,10 @@
-//! Writing sealed files, for sealing and for reclaiming: which logs share a file, and the commit that makes one count.
+//! Writes sealed files, for both sealing and space reclamation: decides which logs share a file, and makes the commit
+//! that puts a file into use.
 //!
-//! Invariants: logs come by class of lifetime, then by topic, then by number, and the batches of each in order. A file
-//! holds one class. A topic with much data gets files of its own, so that they die whole when it does. Logs with
-//! little data get files of their own too, so that their blocks can be merged without copying the others.
+//! Invariants: logs are ordered by lifetime class, then by topic, then by number, and the batches of each log are in
+//! order. A file holds one class. A topic with much data gets its own files, so that they can be deleted as a whole
+//! when its data is. Logs with little data also get separate files, so that their blocks can be merged without copying
+//! the other logs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,21 +27,22 @@ use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_base::sabotage;
 
-/// The most blocks in a file: their rows are one commit, which producers may queue behind.
+/// The maximum number of blocks in a file. Their rows form one commit, which producers may have to wait behind.
 const BLOCKS_MAX: usize = 8192;
 
-/// What the logs that share a file have in common: the class of their lifetimes, whether they have little data, and a
-/// large topic.
+/// The key that determines which logs share a file: their lifetime class, whether they have little data, and their
+/// topic if it is large.
 pub(super) type FileGroup = ((bool, bool, Option<u32>), bool, Option<KafkaUuid>);
 
-/// The logs with their bytes, in the order in which they are written, each with its group and lifetime.
+/// Sorts `logs`, given with their sizes, into the order in which they are written. Returns each with its group and
+/// lifetime.
 pub(super) fn in_order(
     work: &Work<'_>,
     lifetimes: &Lifetimes,
     logs: impl Iterator<Item = (LogNumber, u64)>,
 ) -> Vec<(FileGroup, LogNumber, Lifetime)> {
     let lifetime = |log| *lifetimes.get(&log).unwrap_or(&Lifetime::UNKNOWN);
-    // Each further file takes some blocks of the disk.
+    // Each additional file uses up some disk blocks.
     let is_small = |bytes| work.is_small_run(bytes) && !work.rules.is_short_of_space;
     let logs: Vec<_> = logs.map(|(log, bytes)| (log, bytes, lifetime(log), is_small(bytes))).collect();
     let mut topics: BTreeMap<(KafkaUuid, bool), u64> = BTreeMap::new();
@@ -54,32 +57,32 @@ pub(super) fn in_order(
     ordered
 }
 
-/// When retention by time will have deleted a block; never if it does not.
+/// The time by which time-based retention will have deleted a block; `WallMillis::MAX` if there is no such retention.
 pub(super) fn expiry(block: &SealedBlock, lifetime: &Lifetime, now_ms: WallMillis) -> WallMillis {
     let is_known = (0..WallMillis::MAX).contains(&block.max_timestamp);
     let newest = if is_known { block.max_timestamp } else { now_ms };
     if lifetime.retention_ms < 0 { WallMillis::MAX } else { newest.saturating_add(lifetime.retention_ms) }
 }
 
-/// The sealed files of one copying.
+/// The sealed files that one copy job writes.
 #[derive(Default)]
 pub(super) struct SealedOutput {
     writer: Option<SealedWriter>,
     group: FileGroup,
     expires_ms: WallMillis,
-    /// The last block may take more batches.
+    /// True if more batches may be added to the last block.
     is_open: bool,
-    /// What the blocks of this file replace: ranges of unsealed batches, and rows of blocks with their file and bytes.
+    /// What the blocks of this file replace: ranges of unsealed batches, and block rows with their file and size.
     rows: Vec<Range<BatchId>>,
     replaced: Vec<(Key, FileNumber, u64)>,
-    /// A damaged batch was copied into this file as it is, so that it holds up no other.
+    /// True if a damaged batch was copied into this file unchanged, so that it does not hold up the other batches.
     pub has_damage: bool,
     /// When the file was created, if all its batches are verified as they are copied.
     verified_at: Option<Instant>,
 }
 
 impl SealedOutput {
-    /// Makes sure that there is a file of `group` with room.
+    /// Ensures that a file for `group` is open and is not full.
     pub(super) async fn prepare(
         &mut self,
         work: &mut Work<'_>,
@@ -110,7 +113,8 @@ impl SealedOutput {
             Some(rows) => rows.end = id + 1,
             None => self.rows.push(id..id + 1),
         }
-        // No checksum of the batch covers its first bytes. If they are damaged, the row's frame tells the readers.
+        // The batch's CRC does not cover its first bytes. If they are damaged, readers detect that through the frame
+        // from the row.
         let Some(known) = sealable.row.frame().filter(|known| BatchFrame::of(id, batch) != Some(*known)) else {
             return self.push_batch(work, id, batch, follows);
         };
@@ -135,8 +139,8 @@ impl SealedOutput {
         last.is_some_and(|last| u64::from(last.place.length) + block.live_bytes() <= block_bytes_max(work))
     }
 
-    /// Adds the batches of a row that still count. `read` has the bytes of each block, and whether they are sound. If
-    /// the row `follows` the last one, no other row or block lies between them.
+    /// Adds the live batches of a row. `read` holds the bytes of each block, and whether they are intact. `follows`
+    /// means that no other row or block lies between the previous row and this one.
     pub(super) fn push_blocks(
         &mut self,
         work: &Work<'_>,
@@ -146,7 +150,7 @@ impl SealedOutput {
     ) -> io::Result<()> {
         for (block, (bytes, is_sound)) in row.blocks().iter().zip(read) {
             self.has_damage |= !is_sound;
-            // A damaged block keeps its checksum, so that its readers still find out.
+            // A damaged block keeps its checksum, so that readers still detect the damage.
             let Some(batches) = block.batches(bytes).filter(|_| *is_sound || !block.is_whole()) else {
                 self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push_block(block, bytes, None)?;
                 self.is_open = false;
@@ -204,7 +208,8 @@ impl SealedOutput {
         work.commit(ledger, edits).await?;
         let logs = writer.blocks.chunk_by(|one, next| log_of_id(one.first) == log_of_id(next.first)).count();
         ledger.stored_bytes += stored;
-        // A file that is full of blocks which could not be joined would only be copied again and again.
+        // A file that is full of blocks that could not be joined is not a merge candidate, because it would be copied
+        // repeatedly for no gain.
         if writer.blocks.len() < BLOCKS_MAX.max(2 * logs) {
             ledger.note_sealed(work, writer.number, Fragment { bytes: stored, logs: logs as u64 });
         }

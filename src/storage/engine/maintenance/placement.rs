@@ -1,6 +1,6 @@
-//! Which batches of a closed value file are copied when it is sealed, and which stay where they are. Pure.
+//! Decides which batches of a closed value file are copied when it is sealed, and which stay in place. Pure.
 //!
-//! Sizes are parts of the size of a file; the comments give them for the default of 128 MiB.
+//! Size thresholds are fractions of the file size; the comments give their values for the default of 128 MiB.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,14 @@ use ottla_base::ids::KafkaUuid;
 
 /// Batches with a retention of at most this time are not worth copying.
 pub(super) const SOON_MS: i64 = 10 * 60_000;
-/// Up to this many logs in a file, each reader uses much of what it reads.
+/// With at most this many logs in a file, each reader uses a large part of the bytes that it reads.
 const FEW_LOGS: usize = 4;
-/// Up to this many, batches that were consumed at the tail are not sorted for a second reader.
+/// With at most this many logs in a file, batches that were already consumed at the tail are not sorted for a second
+/// reader.
 const CONSUMED_LOGS_MAX: usize = 64;
-/// At most one part in this many is copied out of a file that stays in place.
+/// At most `1 / MINORITY_SHARE` of the bytes are copied out of a file that stays in place.
 const MINORITY_SHARE: u64 = 16;
-/// A log is slow if the typical byte of the file belongs to a log with this many times as much.
+/// A log is slow if the log that a typical byte of the file belongs to has this many times as much data.
 const SLOW_FACTOR: u64 = 8;
 
 /// Why the batches of a file stay in place.
@@ -32,16 +33,16 @@ pub(super) enum StayReason {
     NotHeld,
 }
 
-/// What is done with a file.
+/// How a file is sealed.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum FilePlacement {
-    /// With `may_stay`, the copy can be abandoned.
+    /// The whole file is copied. With `may_stay`, the copy can be abandoned.
     Copied { may_stay: bool },
-    /// All but the `copied` logs stay.
+    /// All logs except the `copied` ones stay in place.
     InPlace { reason: StayReason, copied: BTreeSet<LogNumber> },
 }
 
-/// What the placement depends on, apart from the file.
+/// The inputs to the placement decision, apart from the file itself.
 pub(super) struct Placing<'a> {
     pub rules: &'a MaintenanceRules,
     pub lifetimes: &'a Lifetimes,
@@ -91,8 +92,8 @@ impl Placing<'_> {
         FilePlacement::InPlace { reason, copied }
     }
 
-    /// The logs that would keep the file alive for little data, or have tiny blocks in it: the smallest of those that
-    /// are slow, or have another lifetime than most bytes.
+    /// The logs that would keep the file alive for little data, or would have tiny blocks in it: the smallest of the
+    /// logs that are slow, or whose lifetime class differs from that of most bytes.
     fn minority(&self, shares: &[LogShare]) -> BTreeSet<LogNumber> {
         let mut classes = BTreeMap::<_, u64>::new();
         shares.iter().for_each(|share| *classes.entry(self.lifetime(share).class()).or_default() += share.bytes);
@@ -108,8 +109,9 @@ impl Placing<'_> {
         fitting.collect()
     }
 
-    /// True for one topic in runs of 256 KiB, or 64 KiB with few logs; for a short retention and runs of 16 KiB; for
-    /// consumed batches of one retention in runs of 8 KiB; and for runs of 4 KiB if arranging is off.
+    /// True if sorting would gain little. That is the case for one topic in runs of 256 KiB, or 64 KiB with few logs;
+    /// for a short retention and runs of 16 KiB; for consumed batches of one lifetime class in runs of 8 KiB; and for
+    /// runs of 4 KiB if arranging is disabled.
     fn is_sorting_needless(&self, shares: &[&LogShare]) -> bool {
         let mut topics = BTreeMap::<KafkaUuid, u64>::new();
         let mut short_lived = 0;
@@ -135,7 +137,7 @@ impl Placing<'_> {
         is_large && !self.rules.is_short_of_space && shares.iter().all(|share| share.is_framed)
     }
 
-    /// True if the batches lie in runs of one part in `parts` of a file, and of at least 512 bytes.
+    /// True if the average run of batches is at least `1 / parts` of a file, and at least 512 bytes.
     fn has_runs(&self, shares: &[&LogShare], parts: u64) -> bool {
         let run = total(shares.iter().copied()) / shares.iter().map(|share| share.runs).sum::<u64>().max(1);
         run >= (self.file_bytes / parts).max(512)

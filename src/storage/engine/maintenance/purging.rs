@@ -1,10 +1,10 @@
-//! A purge: the bytes of all batches that were deleted or replaced before it began leave the files now.
+//! A purge physically removes, without delay, the bytes of all batches that were deleted or replaced before it began.
 //!
-//! It has three stages. The spares are deleted and the open value file is closed; all closed value files are sealed;
-//! the files that then hold dead bytes are rewritten. Of the sealed files it spares those that hold only logs of other
-//! topics, so its work follows the topics that it is asked for.
+//! It has three stages: the spare files are deleted and the active value file is closed; all closed value files are
+//! sealed; the files that then hold dead bytes are rewritten. It skips sealed files that hold only logs of other
+//! topics, so its work is proportional to the requested topics.
 //!
-//! Invariant: it keeps nothing on disk. After a restart, the task of orders asks for the purge again.
+//! Invariant: a purge keeps no state on disk. After a restart, the task that runs the jobs requests the purge again.
 
 use std::collections::BTreeSet;
 
@@ -15,19 +15,19 @@ use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::StorageFailure;
 use ottla_base::ids::TopicId;
 
-/// A purge that is under way.
+/// A purge that is in progress.
 pub(in crate::engine) struct Purge {
     topics: BTreeSet<TopicId>,
     stage: PurgeStage,
-    /// Changes whenever it gets on: the oldest file that is not sealed, and how many are left to rewrite.
+    /// Changes whenever the purge makes progress: the oldest unsealed file, and the number of files left to rewrite.
     pub progress: (Option<FileNumber>, usize),
 }
 
 enum PurgeStage {
     Asked,
-    /// The value files up to this one are closed and sealed.
+    /// The value files up to this one are being closed and sealed.
     Sealing(FileNumber),
-    /// These files are rewritten.
+    /// These files are being rewritten.
     Rewriting(BTreeSet<FileNumber>),
 }
 
@@ -44,11 +44,12 @@ impl Purge {
         matches!(&self.stage, PurgeStage::Rewriting(files) if files.contains(&file))
     }
 
-    /// Goes as far as it can; true if it is over. There must be no spare, and no cut from before it was asked for.
+    /// Advances the purge as far as possible; true if it is complete. There must be no spare file, and no range
+    /// tombstone from before the purge was requested.
     pub(super) async fn advance(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
         let values = &work.store.values;
         if matches!(self.stage, PurgeStage::Asked) {
-            // After a commit the last file is the open one, also if it has just been made of a spare.
+            // After a commit, the last file is the active one, even if it has just been created from a spare.
             work.commit(ledger, Edits::default()).await?;
             self.stage = PurgeStage::Sealing(values.end().file);
         }
@@ -71,7 +72,7 @@ impl Purge {
         let lifetimes = (work.rules.lifetimes)();
         let view = work.store.view()?;
         let mut files = BTreeSet::new();
-        // A log that is not known was deleted, and may have been a replica of any topic.
+        // An unknown log was deleted, and may have been a replica of any topic.
         let is_foreign = |log| lifetimes.get(&log).is_some_and(|lifetime| !self.topics.contains(&lifetime.topic));
         for (file, row) in &ledger.garbage {
             // The ranges of a value file lack the batches that were dead when it was sealed.

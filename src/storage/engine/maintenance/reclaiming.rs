@@ -1,4 +1,4 @@
-//! Reclaiming: cuts are applied to the blocks, and files without blocks are deleted.
+//! Space reclamation: applies range tombstones to the blocks, and deletes files that have no blocks left.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -12,13 +12,14 @@ use crate::engine::write::{Op, StorageFailure};
 use crate::keys::Family;
 use ottla_base::sabotage;
 
-/// Rows and cuts that one commit deals with, and blocks that are read at once.
+/// The number of rows and range tombstones that one commit processes, and the number of blocks that are read at once.
 const STEP_ROWS: usize = 2048;
 const STEP_BLOCKS: usize = 16 * STEP_ROWS;
-/// Files whose rows one commit deletes.
+/// The number of files whose rows one commit deletes.
 const STEP_FILES: usize = 64;
 
-/// Removes the blocks under the cuts that there are now, and those cuts. Returns false if there were none.
+/// Removes the blocks that the current range tombstones cover, and then those tombstones. Returns false if there were
+/// none.
 pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
     let mut range_tombstones = work.store.range_tombstones.lock().all();
     let any = !range_tombstones.is_empty();
@@ -27,7 +28,7 @@ pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -
     while !range_tombstones.is_empty() {
         let mut edits = Edits::default();
         let mut rows = 0;
-        // Two cuts may meet one row, and the second has to see what the first has left of it.
+        // Two range tombstones may overlap the same row, and the second must see what the first has left of it.
         let mut left = None;
         while rows < STEP_ROWS
             && let Some(tombstone) = range_tombstones.pop()
@@ -43,8 +44,8 @@ pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -
     Ok(any)
 }
 
-/// Removes the first rows under `cut`. Returns their number, and where the rest of the cut begins. `left` is the part
-/// of a row that is left behind the previous cut of this commit.
+/// Removes the first rows that `cut` covers. Returns their number, and the start of the rest of the range tombstone.
+/// `left` is the part of a row that remains after the previous tombstone of this commit.
 fn apply_tombstone(
     work: &Work<'_>,
     tombstone: &Range<BatchId>,
@@ -79,7 +80,7 @@ fn apply_tombstone(
     Ok((rows.len(), end))
 }
 
-/// Visits the rows that point to `file`, each with the range of the file's list that it lies in.
+/// Visits the rows that point to `file`, each with the range from the file's range list that contains it.
 pub(super) fn visit_rows_of(
     work: &Work<'_>,
     file: FileNumber,
@@ -100,12 +101,13 @@ pub(super) fn visit_rows_of(
     Ok(())
 }
 
-/// Deletes the files whose counts say that they hold no block, if that is true.
+/// Deletes the files whose counters show no live block, after verifying that they have none.
 pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
     let dead: Vec<_> =
         ledger.garbage.iter().filter(|(_, row)| row.live == 0).map(|(file, row)| (*file, *row)).collect();
     let mut is_flushed = sabotage::on(sabotage::DeletedUnflushed);
-    // Sealed files come first, since they need no flush, and the rows come last: both fail on a full disk.
+    // Sealed files are deleted first, since they need no flush, and the rows last: both a flush and a commit fail on a
+    // full disk.
     for dead in dead.rchunks(STEP_FILES) {
         let mut edits = Edits::default();
         for &(file, mut row) in dead.iter().rev() {

@@ -1,5 +1,5 @@
-//! Replacing damaged files. The live batches that are affected are located, so that their replicas can repair them.
-//! Once no row points to one of them, the rest is copied and the file is deleted.
+//! Replaces damaged files. The affected live batches are located, so that they can be repaired from their replicas.
+//! Once no row points to any of them, the remaining data is copied and the file is deleted.
 //!
 //! Invariant: the value log is rolled and the rows are flushed first, so that recovery never needs a damaged file.
 
@@ -15,19 +15,20 @@ use crate::engine::plan::{BatchSource, locate_all};
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::StorageFailure;
 
-/// The most files that one run reads.
+/// The maximum number of files that one run reads.
 const LOCATED_FILES_MAX: usize = 16;
 
-/// The damaged files without a damaged live batch.
+/// The damaged files that no longer hold a damaged live batch.
 #[derive(Default)]
 pub(super) struct Replaceable {
-    /// The newest of those that are not sealed yet.
+    /// The newest such file that is not sealed yet.
     pub unsealed: Option<FileNumber>,
-    /// Those that hold blocks, and have just become due for a rewrite.
+    /// The files that hold blocks and have just become due for a rewrite.
     pub due: Vec<FileNumber>,
 }
 
-/// Advances the replacement of every damaged file. `has_applied_tombstones`: batches were deleted or replaced since the last call.
+/// Advances the replacement of every damaged file. `has_applied_tombstones` means that batches were deleted or replaced
+/// since the last call.
 pub(super) async fn replace_damaged(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
@@ -58,7 +59,7 @@ pub(super) async fn replace_damaged(
         let row = FileRow::find(&*work.store.view()?, file)?;
         match row {
             None => damage.forget(file),
-            // A file that has held deleted batches for so long is rewritten at once, also after a restart.
+            // A `dead_since_ms` of 0 makes the file overdue, so it is rewritten immediately, even after a restart.
             Some(row) if row.dead_since_ms != 0 => {
                 let files = [(file, Some(FileRow { dead_since_ms: 0, ..row }))].into();
                 work.commit(ledger, Edits { ops: Vec::new(), files }).await?;
@@ -92,7 +93,7 @@ async fn locate(
     let mut inspector = Inspector::new(work.store);
     let mut damaged = Vec::new();
     for source in sources {
-        // A block whose row has changed is under a cut, and what is left of it has to be looked at again.
+        // A block whose row has changed is covered by a range tombstone, and its remainder must be checked again.
         let batches = inspector.confirmed(&source)?;
         if batches.is_none_or(|batches| batches.iter().any(|(_, batch)| matches!(batch, StoredBatch::Damaged(_)))) {
             damaged.push(source.ids());
@@ -102,7 +103,7 @@ async fn locate(
     Ok(damaged)
 }
 
-/// Those of the ranges in which a damaged batch still lies in `file`.
+/// The parts of `ranges` in which `file` still holds a damaged batch.
 fn still_in(
     work: &Work<'_>,
     file: FileNumber,
@@ -113,7 +114,7 @@ fn still_in(
     for ids in ranges {
         let sources = locate_all(&*work.store.view()?, ids.clone())?;
         for source in sources.iter().filter(|source| source.place().is_some_and(|place| place.file == file)) {
-            // What is left of a block may be sound.
+            // The remainder of a block may be intact.
             let is_damaged = source.ids() == ids
                 || inspector
                     .confirmed(source)?

@@ -1,8 +1,8 @@
-//! Rewriting: the live blocks of some files are copied into new ones, sorted by log, and neighbours are merged. That
-//! gives dead bytes back, sorts files that were sealed in place, and merges small blocks.
+//! Rewriting: the live blocks of some files are copied into new files, sorted by log, and adjacent blocks are merged.
+//! This reclaims dead bytes, sorts files that were sealed in place, and merges small blocks.
 //!
 //! Invariants: a row is replaced as a whole, or not at all. Two blocks are merged only if no block and no unsealed
-//! batch lies between them. A rewrite may end after any row.
+//! batch lies between them. A rewrite may stop after any row.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,10 +23,10 @@ use crate::keys::{Family, LogNumber};
 use ottla_base::ids::WallMillis;
 use ottla_base::sabotage::{self, RepairSabotage};
 
-/// Blocks that are looked up at once.
+/// The number of blocks that are looked up at once.
 const STEP_BLOCKS: usize = 2048;
 
-/// Where the files have blocks of one log, and how many live bytes.
+/// The ranges in which the files hold blocks of one log, and the live bytes of those blocks.
 #[derive(Default)]
 struct LogRanges {
     ranges: Vec<Range<BatchId>>,
@@ -40,14 +40,14 @@ struct FileRewrite<'a> {
     is_sorting: bool,
     sources: CopySources,
     output: SealedOutput,
-    /// No block expires later than the last of the files.
+    /// The latest expiry time of the source files. No block expires after it.
     expires_ms: WallMillis,
     /// The end of the last row that was copied.
     end: Option<BatchId>,
 }
 
-/// Copies the live blocks of `files` into new ones. A row with a block that cannot be read stays, until it is repaired.
-/// Optional work gives way to other work.
+/// Copies the live blocks of `files` into new files. A row with an unreadable block is left in place until it is
+/// repaired. Optional work yields to other work.
 pub(super) async fn rewrite(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
@@ -80,13 +80,13 @@ pub(super) async fn rewrite(
     rewrite.output.finish(work, ledger).await
 }
 
-/// True if a file has so many small live blocks that it is read from its start to its end.
+/// True if a file has so many small live blocks that it is read sequentially in full.
 pub(super) fn is_read_whole(ledger: &Ledger, file: FileNumber, row: &FileRow) -> bool {
     (file & SEALED == 0 || ledger.fragments.contains_key(&file)) && row.live >= row.stored / 4
 }
 
-/// The blocks of the files by log, and the files' rows with their counts corrected: one that is too high would never
-/// reach zero.
+/// Returns the blocks of the files by log, and the files' rows with corrected counters. A counter that is too high
+/// would never reach zero.
 fn count(work: &Work<'_>, files: &[FileNumber]) -> Result<(BTreeMap<LogNumber, LogRanges>, Edits), StorageFailure> {
     let mut logs = BTreeMap::<LogNumber, LogRanges>::new();
     let mut counted = Edits::default();
@@ -104,7 +104,7 @@ fn count(work: &Work<'_>, files: &[FileNumber]) -> Result<(BTreeMap<LogNumber, L
     Ok((logs, counted))
 }
 
-/// The same ids in ascending ranges that do not overlap.
+/// Merges `ranges` into ascending, non-overlapping ranges.
 fn joined(mut ranges: Vec<Range<BatchId>>) -> Vec<Range<BatchId>> {
     ranges.sort_unstable_by_key(|range| range.start);
     ranges.dedup_by(|next, before| {
@@ -116,7 +116,7 @@ fn joined(mut ranges: Vec<Range<BatchId>>) -> Vec<Range<BatchId>> {
 }
 
 impl FileRewrite<'_> {
-    /// Returns false if it gave way to other work.
+    /// Copies the rows in `ids`. Returns false if it yielded to other work.
     async fn copy_range(
         &mut self,
         work: &mut Work<'_>,
@@ -144,7 +144,7 @@ impl FileRewrite<'_> {
     }
 }
 
-/// The first rows in `ids`, whose start is moved behind them.
+/// Returns the first rows in `ids`, and advances `ids.start` past them.
 fn next_rows(work: &Work<'_>, ids: &mut Range<BatchId>) -> Result<Vec<BlockRow>, StorageFailure> {
     let mut rows = Vec::new();
     let mut blocks = 0;
@@ -158,7 +158,7 @@ fn next_rows(work: &Work<'_>, ids: &mut Range<BatchId>) -> Result<Vec<BlockRow>,
     Ok(rows)
 }
 
-/// The bytes of each block, and whether they are sound; `None` if one cannot be read.
+/// The bytes of each block, and whether they are intact; `None` if a block cannot be read.
 fn read(work: &Work<'_>, sources: &mut CopySources, row: &BlockRow) -> Option<Vec<(Vec<u8>, bool)>> {
     let read = |block: &SealedBlock| {
         let is_sound = |bytes: &[u8]| {

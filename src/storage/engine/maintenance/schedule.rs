@@ -1,8 +1,9 @@
-//! When the upkeep does what.
+//! Schedules the work of storage maintenance.
 //!
-//! Deletions come first, then the rewrites that give space back ([`super::garbage`]), then sealing. Sorting and merging
-//! follow when nothing else is due. A file that holds blocks is deleted when none is left. Any other deleted batch
-//! leaves the disk as soon as an allowance for such copying permits, and at the latest after the longest delay.
+//! Deletions come first, then the rewrites that reclaim space ([`super::garbage`]), then sealing. Sorting and merging
+//! follow when nothing else is due. A file is deleted when none of its blocks is left. Any other deleted batch is
+//! removed from disk as soon as the allowance (the byte budget for such copying) permits, and at the latest after the
+//! maximum delay.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,18 +25,20 @@ use crate::engine::value_format::FileNumber;
 use crate::engine::write::{StorageFailure, io_failed};
 use ottla_base::ids::WallMillis;
 
-/// The allowance grows by one part in this many of the appended bytes, and by a file an hour, up to two files.
+/// The allowance grows by `1 / ALLOWANCE_SHARE` of the appended bytes, and by one file size per hour, up to two file
+/// sizes.
 const ALLOWANCE_SHARE: u64 = 32;
-/// The longest time after which a file is tried again that could not be rewritten.
+/// The maximum delay before retrying a file that could not be rewritten.
 const POSTPONED_MS_MAX: u64 = 120_000;
-/// The shortest time after which a file is checked again that a backup has a link to.
+/// The minimum delay before rechecking a file that a backup has a hard link to.
 const LINKED_PAUSE_MS: i64 = 2000;
-/// The most files that are rewritten together.
+/// The maximum number of files that are rewritten together.
 const REWRITTEN_FILES_MAX: usize = 64;
-/// The shortest pause after which sealing, or the load that kept files from being sorted, counts as ended.
+/// The minimum idle time after which sealing, or the load that prevented files from being sorted, is considered to have
+/// ended.
 const QUIET_MIN: Duration = Duration::from_secs(3);
 
-/// What the upkeep of a data directory remembers between its runs.
+/// The state that a data directory's storage maintenance keeps between runs.
 #[derive(Default)]
 pub(in crate::engine) struct StorageMaintenance {
     ledger: Option<Ledger>,
@@ -45,7 +48,7 @@ pub(in crate::engine) struct StorageMaintenance {
 #[derive(Default)]
 struct MaintenanceSchedule {
     sealing: SealingSchedule,
-    /// Files that are not rewritten before a time, each with the priority of its last attempt.
+    /// Files that are not rewritten before a given time, each with the priority of its last attempt.
     postponed: BTreeMap<FileNumber, (WallMillis, IoClass)>,
     /// Bytes of the allowance that are used up.
     spent: u64,
@@ -54,20 +57,20 @@ struct MaintenanceSchedule {
     purge: Option<Purge>,
     /// When a file with small blocks was last added, unless all were merged since.
     last_fragment: Option<Instant>,
-    /// The largest merge that has been looked for in the tiers that have not changed since.
+    /// The largest merge size that has already been tried for the tiers that have not changed since.
     merge_bytes_tried: u64,
-    /// When the disk was last saturated, or read by busy consumers; or when the upkeep started.
+    /// When the disk was last saturated or heavily read by consumers; or when maintenance started.
     last_pressure: Option<Instant>,
 }
 
 impl StorageMaintenance {
-    /// The purge that is under way; the runs carry it out, and remove it.
+    /// The purge that is in progress. Maintenance runs execute it, and remove it when it is complete.
     pub(in crate::engine) fn purge(&mut self) -> &mut Option<Purge> {
         &mut self.schedule.purge
     }
 
-    /// Does what is due. Returns whether more may be due at once. `unsorted_bytes` is set to the live bytes of the
-    /// files that wait to be sorted, also before the first run, which may be long.
+    /// Runs the work that is due. Returns whether more may be due immediately. `unsorted_bytes` is set to the live
+    /// bytes of the files that are waiting to be sorted. It is also set before the first run, which may take long.
     pub(in crate::engine) async fn run(
         &mut self,
         work: &mut Work<'_>,
@@ -106,7 +109,7 @@ impl MaintenanceSchedule {
     async fn run(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
         work.store.files.scheduler().is_short_of_space.store(work.rules.is_short_of_space, Ordering::Relaxed);
         self.follow_load(work, ledger)?;
-        // On a full disk no cut can be applied until this has made room.
+        // On a full disk, no range tombstone can be applied until this has freed some space.
         delete_dead_files(work, ledger).await?;
         if apply_tombstones(work, ledger).await? {
             self.sealing.is_suspect = true;
@@ -130,7 +133,7 @@ impl MaintenanceSchedule {
         Ok(self.rewrite(work, ledger, &optional, IoClass::Optional).await? || !is_idle)
     }
 
-    /// Returns whether there were files.
+    /// Rewrites `files`. Returns whether there were any.
     async fn rewrite(
         &mut self,
         work: &mut Work<'_>,
@@ -141,7 +144,8 @@ impl MaintenanceSchedule {
         if files.is_empty() {
             return Ok(false);
         }
-        // If this fails or gives way, each waits for a time of its own, so that one file holds up no other.
+        // If the rewrite fails or yields, each file is postponed by its own random delay, so that one file cannot hold
+        // up the others.
         let until_ms = || work.env.wall_ms() + work.env.random_below(POSTPONED_MS_MAX) as i64;
         self.postponed.extend(files.iter().map(|file| (*file, (until_ms(), class))));
         work.class = class;
@@ -158,7 +162,7 @@ impl MaintenanceSchedule {
         Ok(())
     }
 
-    /// Adds to the allowance, and keeps as many spares as the lane needs until more files are sealed.
+    /// Replenishes the allowance, and keeps as many spare files as the write queue needs until more files are sealed.
     fn follow_load(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
         SealingSchedule::configure_write_queue(work);
         let now = work.env.now();
@@ -192,7 +196,7 @@ impl MaintenanceSchedule {
         Ok(())
     }
 
-    /// The files that are rewritten now for their dead bytes: by urgency, then those with the least to copy first.
+    /// The files to rewrite now to reclaim their dead bytes, ordered by urgency, then by the least data to copy.
     fn files_to_rewrite(&mut self, work: &Work<'_>, ledger: &Ledger, is_optional: bool) -> Vec<FileNumber> {
         let dead_bytes = work.figures.lock().dead_bytes;
         let mut judge = GarbageJudge {
@@ -205,7 +209,7 @@ impl MaintenanceSchedule {
             is_space_wanted: work.is_space_wanted(),
         };
         let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewritten(*file));
-        // Optional work often gives way. That must not delay a deadline, a purge, or the freeing of space.
+        // Optional work often yields. That must not delay a deadline, a purge, or the freeing of space.
         let is_postponed =
             |file| self.postponed.get(file).is_some_and(|(_, by)| is_optional || *by != IoClass::Optional);
         let candidates = ledger.garbage.iter().filter(|(file, row)| row.live > 0 && !is_postponed(*file));
@@ -250,7 +254,8 @@ impl MaintenanceSchedule {
         files
     }
 
-    /// The files of the next job that nothing depends on. Only tiers are merged unless the upkeep `is_idle`.
+    /// Selects the files for the next optional job. Unless maintenance is idle (`is_idle`), the only such job is a
+    /// merge within a tier.
     fn optional_files(
         &mut self,
         work: &Work<'_>,
@@ -301,14 +306,15 @@ impl MaintenanceSchedule {
     }
 }
 
-/// True if a file is not rewritten because a backup has a link to it: the copy would take space, and free none. A file
-/// that `is_late` is rewritten while the disk has space to spare, and a damaged one in any case.
+/// True if a file is not rewritten because a backup has a hard link to it: the copy would use space and free none. An
+/// overdue file (`is_late`) is still rewritten while the disk has space to spare, and a damaged file always is.
 fn is_kept_by_backup(work: &Work<'_>, ledger: &Ledger, file: FileNumber, is_late: bool) -> bool {
     let files = &work.store.files;
     !files.damage().contains(file) && if is_late { work.is_costly_to_copy(ledger, file) } else { files.is_linked(file) }
 }
 
-/// The most bytes of one rewrite. Sealing waits for it, so the batches that arrive meanwhile must fit into memory.
+/// The maximum bytes of one rewrite. Sealing waits for the rewrite, so the batches that arrive in the meantime must fit
+/// into memory.
 fn job_bytes_max(work: &Work<'_>) -> u64 {
     if work.is_saturated() {
         return work.file_bytes().min(work.rules.room_bytes);
@@ -319,14 +325,15 @@ fn job_bytes_max(work: &Work<'_>) -> u64 {
     if work.sorts_from_memory() && work.has_thread { by_memory.min(work.window_bytes()) } else { work.window_bytes() }
 }
 
-/// The newest files that wait to be sorted: they live longest. Beside producers, those that expire soon are left out.
+/// The newest files that are waiting to be sorted, because they will live longest. While producers are busy, files that
+/// expire soon are skipped.
 fn files_to_sort(work: &Work<'_>, ledger: &Ledger, is_allowed: &dyn Fn(FileNumber) -> bool) -> Vec<FileNumber> {
     let now_ms = work.env.wall_ms();
     let is_busy = work.is_busy();
     let mut left = job_bytes_max(work);
     let unsorted = ledger.unsorted.iter().rev().filter(|(file, _)| is_allowed(**file));
     let fitting = unsorted.filter(|(_, row)| !(is_busy && expires_soon(row, now_ms))).map_while(|(file, row)| {
-        // The last commit of a file goes beyond its size.
+        // The last commit of a file can exceed the file size limit.
         left = left.checked_sub(row.live.min(work.file_bytes()))?;
         Some(*file)
     });

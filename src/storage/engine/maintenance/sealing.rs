@@ -1,7 +1,8 @@
-//! Sealing: the batches of closed value files become blocks. They are copied into sealed files, sorted by log, or stay
-//! where they are ([`super::placement`]).
+//! Sealing: the batches of closed value files become blocks. They are either copied into sealed files, sorted by log,
+//! or stay in place ([`super::placement`]).
 //!
-//! Invariant: every cut that was made before these files were closed has been applied, so no block overlaps their rows.
+//! Invariant: every range tombstone that was created before these files were closed has been applied, so no block
+//! overlaps their rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -39,8 +40,8 @@ struct SealingWindow {
     lifetimes: Lifetimes,
 }
 
-/// Seals `files`, the oldest unsealed ones, and deletes those that were copied. If that `is_needed`, the copy keeps the
-/// class of `work`.
+/// Seals `files`, the oldest unsealed ones, and deletes those that were copied. If `is_needed` is set, the copy keeps
+/// the I/O class of `work` instead of running as optional work.
 pub(super) async fn seal_files(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
@@ -97,7 +98,8 @@ impl SealingWindow {
             *logs.entry(share.log()).or_default() += share.bytes;
         }
         let window_bytes = logs.values().sum();
-        // Batches that live close to the deadline for reclaiming would be rewritten anyway, and are often replayed.
+        // Batches that are retained almost until the reclaim deadline would be rewritten anyway, and are often
+        // replayed.
         let consumed_bytes = |(log, bytes): (&LogNumber, &u64)| {
             let lifetime = lifetimes.get(log)?.at_rate(work.write_rate_of(*bytes, window_bytes));
             let is_brief =
@@ -125,7 +127,7 @@ impl SealingWindow {
         SealingWindow { files: files.iter().map(plan).collect(), lifetimes }
     }
 
-    /// The range and the bytes of each log in the shares that `is_wanted`.
+    /// The range and the size of each log, over the shares that `is_wanted` accepts.
     fn logs(&self, is_wanted: fn(&SealingFile, LogNumber) -> bool) -> BTreeMap<LogNumber, (Range<BatchId>, u64)> {
         let mut logs = BTreeMap::new();
         for share in self.files.values().flat_map(|file| file.shares.iter().filter(|it| is_wanted(file, it.log()))) {
@@ -147,7 +149,7 @@ impl SealingWindow {
         let logs = self.logs(SealingFile::is_copied);
         let mut output = SealedOutput::default();
         let whole: Vec<_> = self.files.values().filter(|file| file.is_copied_whole()).collect();
-        // A small remainder is copied in any case, so it does not decide.
+        // A small remainder is always copied, so it does not affect this decision.
         let is_optional = |it: &&SealingFile| it.placement == FilePlacement::Copied { may_stay: true };
         let is_small =
             |it: &&SealingFile| it.file.bytes < work.file_bytes() / 4 && it.shares.iter().all(|s| s.is_framed);
@@ -166,7 +168,7 @@ impl SealingWindow {
         for (group, log, lifetime) in in_order(work, &self.lifetimes, logs.iter().map(|(log, it)| (*log, it.1))) {
             let (ids, bytes) = logs[&log].clone();
             let lifetime = lifetime.at_rate(work.write_rate_of(bytes, window_bytes));
-            // Small batches of storage format 1 go with their neighbours.
+            // Small batches of storage format 1 are copied together with their neighbours.
             let wanted = |file| file == IN_ROWS || self.files.get(&file).is_some_and(|file| file.is_copied(log));
             let mut rows = SealableRows::new(ids);
             while let Some(batches) = rows.next(work, &wanted)? {
@@ -181,7 +183,7 @@ impl SealingWindow {
                 }
             }
         }
-        // The memory is free for the next window while the last file is synced.
+        // Frees the memory for the next window while the last file is being synced.
         drop(sources);
         output.finish(work, ledger).await?;
         job.complete(work);
@@ -236,7 +238,7 @@ pub(super) async fn remove_value_files(
     Ok(())
 }
 
-/// Seals some of the batches that storage format 1 keeps in their rows. Returns true if none is left.
+/// Seals some of the batches that storage format 1 stores inline in their rows. Returns true if none is left.
 pub(super) async fn seal_rows(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
@@ -277,7 +279,7 @@ pub(super) async fn seal_rows(
     Ok(shares.is_empty())
 }
 
-/// Splits batches into runs that lie side by side, of at most the size of a block.
+/// Splits batches into contiguous runs that are no larger than a block.
 fn runs(mut batches: &[Sealable]) -> impl Iterator<Item = &[Sealable]> + Send {
     std::iter::from_fn(move || {
         let mut last = batches.first()?.row.place();
@@ -310,7 +312,7 @@ fn copy(
         BatchRow::Inline(batch) => return output.push_row(work, &run[0], batch).map_err(failed),
         BatchRow::At(first, _) => ValuePlace { length: run.iter().map(|it| it.row.bytes() as u32).sum(), ..*first },
     };
-    // Held batches have never left the memory, so their CRCs are not computed again.
+    // Held batches have never left memory, so their CRCs are not recomputed.
     let held = sources.held.get(&place.file).and_then(|held| held.starting_at(place.at).get(..run.len()));
     let is_same = |(it, (at, bytes)): (&Sealable, &(u64, Bytes))| {
         let place = ValuePlace { at: *at, length: bytes.len() as u32, ..place };

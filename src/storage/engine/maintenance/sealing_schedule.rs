@@ -1,8 +1,8 @@
-//! When value files are sealed, and how much is held in memory until then.
+//! Decides when value files are sealed, and how much data is held in memory until then.
 //!
-//! A closed file is sealed at once if its batches are in memory, or if the disk is saturated. Otherwise files are
+//! A closed file is sealed immediately if its batches are in memory, or if the disk is saturated. Otherwise files are
 //! sealed once they are old enough and there are enough of them, or when they hold deleted batches. A large burst of
-//! writes is sealed as soon as it ends, while the disk is idle and before its readers come.
+//! writes is sealed as soon as it ends, while the disk is idle and before its readers arrive.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,26 +20,28 @@ use crate::engine::value_format::FileNumber;
 use crate::engine::values::UnsealedFile;
 use crate::engine::write::StorageFailure;
 
-/// Looking for deleted batches among the unsealed ones takes at most one part in this many of the time.
+/// Searching the unsealed batches for deletions takes at most `1 / SURVEY_SHARE` of the time.
 const SURVEY_SHARE: u32 = 50;
 /// Held batches are dropped if their file has not filled in this time.
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
-/// A window that is read back is just large enough to give each log a run of this size, but has at least the second.
+/// A window that is read back from disk is just large enough to give each log a run of this size, but is at least
+/// `READ_BACK_BYTES_MIN`.
 const READ_BACK_RUN_BYTES: u64 = 2 << 20;
 const READ_BACK_BYTES_MIN: u64 = 128 << 20;
-/// The most windows that are sealed in one run, while other work waits.
+/// The maximum number of windows that are sealed in one run, while other work waits.
 const WINDOWS_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct SealingSchedule {
     /// The last survey, for the files that have not been sealed since.
     holdings: Holdings,
-    /// Unsealed batches may have been deleted since the last survey for them, and when the next may be made.
+    /// Whether unsealed batches may have been deleted since the last survey for deletions, and the earliest time for
+    /// the next one.
     pub is_suspect: bool,
     next_survey: Option<Instant>,
     /// The files up to this one hold deleted batches, and are sealed at this time.
     erasure: Option<(FileNumber, Instant)>,
-    /// The unsealed batches are the rest of a burst that has filled a window.
+    /// True if the unsealed batches are the remainder of a burst that has filled a window.
     has_remainder: bool,
 }
 
@@ -47,14 +49,15 @@ pub(super) struct SealingSchedule {
 enum SealingTrigger {
     /// A closed file can be sealed without reading it back.
     Closed,
-    /// Also the active file may have to be sealed.
+    /// Sealing is due, and may have to include the active file.
     Due,
-    /// As `Due`, and an erasure or the conversion waits for it.
+    /// Like `Due`, but an erasure or the format conversion is waiting for it.
     Needed,
 }
 
 impl SealingSchedule {
-    /// Seals what is due, and returns whether anything was. `is_purged`: a purge waits for all files.
+    /// Seals the files that are due, and returns whether there were any. `is_purged` means that a purge is waiting for
+    /// all files.
     pub(super) async fn run(
         &mut self,
         work: &mut Work<'_>,
@@ -82,18 +85,19 @@ impl SealingSchedule {
         Ok(windows > 0)
     }
 
-    /// Has the files up to `last` sealed now.
+    /// Schedules the files up to `last` to be sealed now.
     pub(super) fn hurry(&mut self, last: FileNumber, now: Instant) {
         self.erasure = Some((self.erasure.map_or(last, |(planned, _)| planned.max(last)), now));
     }
 
-    /// After a failure, cuts may have been applied, and the files of the survey may be half sealed.
+    /// Discards the survey after a failure, because range tombstones may have been applied, and the surveyed files may
+    /// be partly sealed.
     pub(super) fn forget_survey(&mut self) {
         self.is_suspect = true;
         self.holdings = Holdings::default();
     }
 
-    /// Tells the lane what to hold, and whether it has bandwidth to spare.
+    /// Tells the write queue which batches to hold in memory, and whether the disk has bandwidth to spare.
     pub(super) fn configure_write_queue(work: &Work<'_>) {
         let store = work.store;
         let is_saturated = work.is_saturated();
@@ -153,7 +157,7 @@ impl SealingSchedule {
             && work.burst_ended().is_some_and(|ended| oldest.begun < ended)
             && bytes >= work.file_bytes() / if self.has_remainder { 64 } else { 4 };
         let is_worthwhile = (is_old && bytes >= work.file_bytes() / 8) || is_after_burst || work.rules.seals_all;
-        // A reused file has old bytes until it is closed.
+        // A reused file contains stale bytes until it is closed.
         let is_wanted = (has_batches && is_worthwhile) || (is_old && work.store.values.has_old_bytes());
         let is_needed = is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now);
         let is_early = work.seals_early() && oldest.number < active;
@@ -166,7 +170,7 @@ impl SealingSchedule {
         }
     }
 
-    /// Seals the oldest files. Returns false if there is no room for that, or if they had better wait.
+    /// Seals the oldest files. Returns false if there is not enough free space, or if the files should wait.
     async fn seal(
         &mut self,
         work: &mut Work<'_>,
@@ -174,7 +178,8 @@ impl SealingSchedule {
         trigger: SealingTrigger,
     ) -> Result<bool, StorageFailure> {
         let files = work.store.values.unsealed();
-        // The files of storage format 1 come first, then the batches in its rows, then everything else.
+        // The files of storage format 1 come first, then the batches that it stores inline in rows, then everything
+        // else.
         let has_old_files = files.first().is_some_and(|file| file.values_bytes.is_none());
         let seals_rows = !ledger.sealing.is_converted && !has_old_files;
         let closed_bytes: u64 = files.iter().rev().skip(1).map(|file| file.bytes).sum();
@@ -211,7 +216,7 @@ impl SealingSchedule {
             work.store.held.set_limits(HoldLimits::default());
             return Ok(false);
         }
-        // What cannot stay in place must not fall behind for good.
+        // Data that cannot stay in place must not fall behind indefinitely.
         let is_late = taken.first().is_some_and(|file| work.env.now() >= file.begun + 3 * work.rules.seal_delay);
         work.class = if is_late && ledger.sealing.is_converted { IoClass::Immediate } else { work.class };
         seal_files(work, ledger, (&taken, trigger == SealingTrigger::Needed), &mut self.holdings).await?;
@@ -242,7 +247,8 @@ impl SealingSchedule {
         taken
     }
 
-    /// Seals some of the batches that lie in their rows, and records the end of the conversion after the last.
+    /// Seals some of the batches that are stored inline in their rows. After the last one, records that the conversion
+    /// is complete.
     async fn convert(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
         let shares = self.holdings.shares.entry(IN_ROWS).or_default();
         if !shares.is_empty() && work.rules.room_bytes < work.file_bytes() / 8 {

@@ -1,7 +1,7 @@
-//! The files that the upkeep copies batches from.
+//! The files that storage maintenance copies batches from.
 //!
-//! Batches come from memory if they are held. Otherwise they are read through the page cache, because they are
-//! needed in another order than the file's.
+//! Batches come from memory if they are held. Otherwise they are read through the page cache, because they are needed
+//! in a different order than they have in the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,21 +24,21 @@ type SourceHandles = BTreeMap<FileNumber, Arc<WatchedFile>>;
 pub(super) struct CopySources {
     pub held: BTreeMap<FileNumber, HeldFile>,
     files: SourceHandles,
-    /// Reads of these files do not reach the disk.
+    /// The files that were prefetched, so that reading them does not reach the disk.
     prefetched: BTreeSet<FileNumber>,
     bytes: Vec<u8>,
 }
 
 impl CopySources {
-    /// Reads a file into the page cache from its start to its end, which takes far fewer reads than its batches would.
-    /// Returns false if `is_abandoned` has ended that.
+    /// Reads a whole file into the page cache sequentially, which takes far fewer reads than reading its batches
+    /// separately. Returns false if `is_abandoned` has stopped the prefetch.
     pub(super) async fn prefetch(
         &mut self,
         work: &mut Work<'_>,
         number: FileNumber,
         is_abandoned: &(dyn Fn(&Work<'_>) -> bool + Sync),
     ) -> Result<bool, StorageFailure> {
-        // Only the batches have to be readable.
+        // Errors are ignored, because only the batches have to be readable.
         let Ok((length, file)) = open(&mut self.files, work, number).and_then(|file| Ok((file.length()?, file))) else {
             return Ok(true);
         };
@@ -53,7 +53,8 @@ impl CopySources {
         Ok(true)
     }
 
-    /// Reads a place, and says whether `is_sound` accepts the bytes. If not, they are read from the disk once more.
+    /// Reads the bytes at `place`, and returns whether `is_sound` accepts them. If it rejects them, they are read once
+    /// more from disk.
     pub(super) fn read(
         &mut self,
         work: &Work<'_>,

@@ -1,4 +1,4 @@
-//! What the unsealed value files still hold, from one pass over the rows of unsealed batches.
+//! A survey finds the live data in the unsealed value files, with one pass over the rows of unsealed batches.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,11 +11,12 @@ use crate::engine::value_format::{FileNumber, Position};
 use crate::engine::write::StorageFailure;
 use crate::keys::{Family, LogNumber};
 
-/// Stands for a file where batches lie in their rows, as storage format 1 has the small ones.
+/// A pseudo file number for batches that are stored inline in their rows, as small batches are in storage format 1.
 pub(super) const IN_ROWS: FileNumber = 0;
 /// Rows that are read in one step.
 const STEP_ROWS: usize = 8192;
-/// A survey keeps one share for this many of the bytes that may be sorted at once. Later files wait for the next one.
+/// A survey keeps at most one share per this many bytes that may be sorted at once. Later files wait for the next
+/// survey.
 const BYTES_PER_SHARE: u64 = 1024;
 
 /// The batches of one log in one file.
@@ -24,10 +25,10 @@ pub(super) struct LogShare {
     /// No batch of the share is outside this range.
     pub ids: Range<BatchId>,
     pub bytes: u64,
-    /// The number of stretches in which they lie side by side, and where the last one ends.
+    /// The number of contiguous runs that the batches form, and the end of the last run.
     pub runs: u64,
     end: u64,
-    /// Each is known to be framed, so that blocks can be made of them unread.
+    /// True if the frame of every batch is known, so that blocks can be built without reading the batches.
     pub is_framed: bool,
 }
 
@@ -37,7 +38,7 @@ impl LogShare {
     }
 }
 
-/// The result of a pass.
+/// The result of a survey.
 #[derive(Default)]
 pub(super) struct Holdings {
     /// The live bytes of each file that has any.
@@ -51,7 +52,7 @@ pub(super) struct Holdings {
 pub(super) struct Sealable {
     pub id: BatchId,
     pub row: BatchRow,
-    /// No other row and no block lies between the previous one and it.
+    /// True if no other row and no block lies between the previous batch and this one.
     pub follows: bool,
 }
 
@@ -59,7 +60,7 @@ pub(super) fn file_of(row: &BatchRow) -> FileNumber {
     row.place().map_or(IN_ROWS, |place| place.file)
 }
 
-/// The first rows in `ids`, whose start is moved behind them.
+/// Returns the first rows in `ids`, and advances `ids.start` past them.
 fn next_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<Vec<(BatchId, BatchRow)>, StorageFailure> {
     let mut rows = Vec::new();
     visit_decoded(view, (Family::Batches, (key_of(ids.start), key_of(ids.end))), BatchRow::decode, |row| {
@@ -112,11 +113,11 @@ pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holding
     Ok(found)
 }
 
-/// The batches of one log that lie in some files, step by step.
+/// Iterates in steps over the batches of one log that lie in a given set of files.
 pub(super) struct SealableRows {
-    /// What is left.
+    /// The range that remains to be visited.
     pub ids: Range<BatchId>,
-    /// The last batch, if nothing was passed over since.
+    /// The previous batch, if nothing has been skipped since.
     previous: Option<BatchId>,
 }
 
@@ -125,7 +126,8 @@ impl SealableRows {
         SealableRows { ids, previous: None }
     }
 
-    /// The next batches of the files that are `wanted`, which may be none. `None` at the end of the range.
+    /// The next batches in the files that `wanted` accepts; the list may be empty. Returns `None` at the end of the
+    /// range.
     pub(super) fn next(
         &mut self,
         work: &Work<'_>,
@@ -137,7 +139,7 @@ impl SealableRows {
         let view = work.store.view()?;
         let rows = next_rows(&*view, &mut self.ids)?;
         work.note_rows(rows.len());
-        // The start of the first block behind the previous batch, once it was looked up.
+        // `next_block` caches the start of the first block after the previous batch.
         let mut found = Vec::with_capacity(rows.len());
         let mut next_block = None;
         for (id, row) in rows {

@@ -1,4 +1,5 @@
-//! What sealing and reclaiming do to the files, and what they cost. The simulation tests them under faults.
+//! Tests of what sealing and space reclamation do to the files, and what they cost. The simulation tests them under
+//! faults.
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What every step of the upkeep has: the catalog, commits, and the state of the disk.
+//! The context that every step of storage maintenance shares: the catalog, commits, and the state of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -19,13 +19,14 @@ use ottla_base::env::Env;
 
 /// With a longer `ottla.seal.delay.ms`, the operator wants sealing to wait, so nothing is held in memory for it.
 const EARLY_SEAL_DELAY_MAX: Duration = Duration::from_secs(60);
-/// Optional work gives way to deletions after this time.
+/// Optional work yields to deletions after this time.
 const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(30);
-/// Producers or consumers are busy if they move one part in this many of a file each second: 4 MiB/s by default.
+/// Producers or consumers are busy if they transfer `1 / BUSY_SHARE` of a file per second: 4 MiB/s by default.
 const BUSY_SHARE: f64 = 32.0;
 /// A burst of writes has ended after this time with no more than a trickle.
 pub(in crate::engine) const BURST_END: Duration = Duration::from_millis(400);
-/// A log's run in a file is small below one part in this many of a file, and a file below the second: 32 KiB, 2 MiB.
+/// A log's run in a file is small below `1 / SMALL_RUN_SHARE` of the file size (32 KiB), and a file is small below
+/// `1 / SMALL_FILE_SHARE` of it (2 MiB).
 const SMALL_RUN_SHARE: u64 = 4096;
 const SMALL_FILE_SHARE: u64 = 64;
 
@@ -34,40 +35,40 @@ pub(super) struct Ledger {
     pub sealing: Sealing,
     /// The files that hold deleted batches.
     pub garbage: BTreeMap<FileNumber, FileRow>,
-    /// The bytes of all files with blocks, dead or alive.
+    /// The stored bytes, both live and dead, of all files with blocks.
     pub stored_bytes: u64,
     /// The value files that wait to be sorted.
     pub unsorted: BTreeMap<FileNumber, FileRow>,
-    /// The sealed files that are small or have small blocks, and whether one was added since they were looked at.
+    /// The sealed files that are small or have small blocks, and whether one was added since they were last checked.
     pub fragments: BTreeMap<FileNumber, Fragment>,
     pub has_new_fragments: bool,
     /// The tiers of those files in which a merge may be due.
     pub changed_tiers: BTreeSet<u32>,
-    /// Cuts were applied since the damaged files were last looked at.
+    /// True if range tombstones were applied since the damaged files were last checked.
     pub has_applied_tombstones: bool,
-    /// Value files that could not be read. They are sealed in place, so that they hold up no other.
+    /// Value files that could not be read. They are sealed in place, so that they do not hold up other files.
     pub unreadable: BTreeSet<FileNumber>,
     /// How many dead value files are kept as spares.
     pub spares_wanted: usize,
 }
 
-/// The bytes that a sealed file was made with, and the number of its logs.
+/// A merge candidate: the bytes that a sealed file was created with, and the number of its logs.
 #[derive(Clone, Copy)]
 pub(super) struct Fragment {
     pub bytes: u64,
     pub logs: u64,
 }
 
-/// One copy of many batches, which is measured against the producers.
+/// One job that copies many batches. Its progress is measured against the producers' writes.
 #[derive(Clone, Copy)]
 pub(super) struct CopyJob {
     bytes: u64,
     begun: Instant,
-    /// What had been appended by then.
+    /// The bytes that had been appended when the job began.
     appended_bytes: u64,
 }
 
-/// One run of the upkeep.
+/// The context of one storage maintenance run.
 pub(in crate::engine) struct Work<'a> {
     pub env: &'a Env,
     pub write_queue: &'a WriteQueue,
@@ -135,7 +136,7 @@ impl Ledger {
         }
     }
 
-    /// Takes over a file's committed row, or its deletion. Returns the dead bytes that it had, and those that it has.
+    /// Applies a file's committed row, or its deletion. Returns the file's dead bytes before and after the change.
     fn update(&mut self, file: FileNumber, row: Option<FileRow>) -> (u64, u64) {
         let before = self.garbage.remove(&file);
         let after = row.filter(FileRow::has_garbage);
@@ -166,7 +167,7 @@ impl CopyJob {
         CopyJob { bytes, begun: work.env.now(), appended_bytes: work.store.appended_bytes() }
     }
 
-    /// True if a sealing is too slow to go on. The disk then counts as saturated.
+    /// True if a sealing job is too slow to continue. The disk is then considered saturated.
     pub(super) fn shows_saturation(&self, work: &Work<'_>) -> bool {
         let is_behind = self.is_behind(work);
         if is_behind {
@@ -175,7 +176,8 @@ impl CopyJob {
         is_behind
     }
 
-    /// True if the job is optional, and producers, deletions or, if it `is_sorting`, consumers need the disk.
+    /// True if the job is optional and must yield the disk to producers or deletions, or, if `is_sorting` is set, to
+    /// consumers.
     pub(super) fn must_give_way(&self, work: &Work<'_>, is_sorting: bool) -> bool {
         work.class == IoClass::Optional && (self.is_behind(work) || (is_sorting && work.has_busy_readers()))
     }
@@ -193,7 +195,7 @@ impl CopyJob {
 }
 
 impl Edits {
-    /// The row of `file`, to be changed.
+    /// The row of `file`, for modification.
     pub(super) fn file(&mut self, work: &Work<'_>, file: FileNumber) -> Result<&mut FileRow, StorageFailure> {
         let row = self.files.entry(file).or_default();
         match row {
@@ -208,7 +210,7 @@ impl Work<'_> {
         self.store.options.value_file_bytes_max
     }
 
-    /// The most bytes that are copied in one go.
+    /// The maximum bytes that are copied at once.
     pub(super) fn window_bytes(&self) -> u64 {
         self.rules.sort_bytes.clamp(self.file_bytes(), 8 * self.file_bytes()).min(self.rules.room_bytes)
     }
@@ -258,7 +260,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Fails once the engine is closed. On a simulated disk, where I/O takes no time, other tasks get their turn here.
+    /// Ends a step, and fails if the engine is closed. On a simulated disk, where I/O takes no time, this yields to
+    /// other tasks.
     pub(super) async fn end_step(&mut self) -> Result<(), StorageFailure> {
         self.store.maintenance.advance();
         if !self.has_thread {
@@ -286,7 +289,7 @@ impl Work<'_> {
         self.load().read_rate * BUSY_SHARE >= self.file_bytes() as f64
     }
 
-    /// When the last burst of writes ended; `None` while one lasts.
+    /// The time when the last burst of writes ended; `None` while a burst is in progress.
     pub(super) fn burst_ended(&self) -> Option<Instant> {
         let is_idle = (self.write_queue.queued_bytes() as u64) < BLOCK_BYTES_MAX;
         let last_burst = self.store.files.scheduler().last_burst().filter(|_| is_idle)?;

@@ -1,4 +1,5 @@
-//! Ranges of real files: they hold the stored batches, follow later changes, and are never made of damaged bytes.
+//! Tests of range reads on real files: ranges hold the stored batches, reflect later changes, and never contain damaged
+//! bytes.
 
 use std::os::unix::fs::FileExt;
 

@@ -1,8 +1,8 @@
 //! Preallocation: zeros are written after the last group, so that the next commits overwrite instead of appending.
 //!
 //! The fsync of a write that extends a file also writes its inode and extents, or commits the file system's journal.
-//! For a small commit that takes longer than the data itself. Zeros cost disk traffic, so they are written only for
-//! small commits, and only while none waits.
+//! For a small commit, that takes longer than writing the data itself. Zeros cost disk traffic, so they are written
+//! only for small commits, and only while no commit is waiting.
 //!
 //! Invariants: no byte of a group is overwritten. At most a megabyte is written at a time. The space is released when
 //! the disk cannot hold all of it, when the file is closed, and at a clean shutdown.

@@ -1,4 +1,4 @@
-//! The value log over restarts, torn ends, full disks and changed bytes.
+//! Tests of the value log with restarts, torn writes, full disks and corrupted bytes.
 
 use std::fs::{self, File};
 

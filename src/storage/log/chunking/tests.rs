@@ -1,4 +1,4 @@
-//! Chunks that are joined and split, and batches below the log start.
+//! Tests of merging and splitting chunks, and of deleting batches below the log start.
 
 use super::*;
 use crate::append_origin::AppendOrigin;

@@ -1,4 +1,5 @@
-//! Whole passes over a log on a real engine: against a model, over restarts and kills, and the reads that meet gaps.
+//! Tests of whole compaction passes on a real engine: against a model, across restarts and kills, and with reads that
+//! encounter gaps.
 
 use std::collections::BTreeMap;
 use std::path::Path;

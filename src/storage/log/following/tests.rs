@@ -1,4 +1,5 @@
-//! Followed logs on a real engine and on its twin: appended to, cut, begun anew, reopened and killed, against a model.
+//! Model-based tests of follower logs on a real and a simulated engine: appends, truncations, full truncations,
+//! reopening and kills.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

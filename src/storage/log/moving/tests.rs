@@ -1,4 +1,4 @@
-//! What a copy has to do next, and that doing it makes it what the log is.
+//! Tests that a copy chooses the right next step, and that the steps make it equal to its source log.
 
 use super::*;
 

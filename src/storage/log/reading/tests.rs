@@ -1,4 +1,4 @@
-//! Every byte of a data directory, changed: what was written is read, or nothing.
+//! Corrupts each byte of a data directory, and checks that a read returns either what was written or nothing.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};

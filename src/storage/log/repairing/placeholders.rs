@@ -1,4 +1,4 @@
-//! The batches that stand for an extent whose records are given up.
+//! Placeholder batches that replace an extent whose records are permanently lost.
 //!
 //! A replica that copies the log later derives its transactions from the batches. The markers that were in the extent
 //! are therefore recreated: otherwise a later marker would decide a transaction that had ended the other way.
@@ -13,7 +13,8 @@ use crate::log::visit_aborted;
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 use ottla_records::{BatchHeader, EndMarker, Timestamps};
 
-/// How far before and after an extent the transactions that end in it are looked for, unless a chunk is larger.
+/// How many bytes before and after an extent are searched for the transactions that end in it, unless a chunk is
+/// larger.
 const SEARCH_BYTES: u64 = 64 << 20;
 
 impl LogSnapshot {
@@ -31,7 +32,8 @@ impl LogSnapshot {
                 false => committed.insert(header.producer_id, header.producer_epoch),
             };
         })?;
-        // What was open before the extent is committed, unless it is still open or was aborted.
+        // A transaction that was open before the extent is treated as committed, unless it is still open or was
+        // aborted.
         committed.retain(|id, _| self.open_transactions.get(id).is_none_or(|first| *first >= live.start));
         let visited = visit_aborted(&self.home.engine, self.number, (live.start, self.offsets.end), &mut |aborted| {
             if aborted.first_offset < live.start {
@@ -44,7 +46,8 @@ impl LogSnapshot {
             true
         });
         visited.map_err(|failure| failure.to_string())?;
-        // A transaction needs no marker here if the next one of its producer is a commit, which may be its own.
+        // A transaction needs no marker here if its producer's next marker is a commit, which may be this transaction's
+        // own.
         let mut next_markers = BTreeMap::<ProducerId, bool>::new();
         if !committed.is_empty() {
             self.visit_transactional(live.end, self.offsets.end, SEARCH_BYTES, &mut |header, batch| {
@@ -83,7 +86,7 @@ impl LogSnapshot {
         start
     }
 
-    /// Visits the sound transactional batches in `from..to`, until `bytes_max` are read.
+    /// Visits the intact transactional batches in `from..to`, until `bytes_max` bytes have been read.
     fn visit_transactional(
         &self,
         from: Offset,

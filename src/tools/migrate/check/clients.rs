@@ -1,4 +1,4 @@
-//! The clients of the source: their groups, their request versions, their users and tokens.
+//! Checks the source cluster's clients: their groups, request versions, users and delegation tokens.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +11,12 @@ use ottla_client::{Destination, GroupFamily, KafkaClient};
 
 const FETCH: i16 = 1;
 const DESCRIBE_PRODUCERS: i16 = 61;
-/// The oldest Fetch of Kafka 4.
+/// The oldest Fetch version that Kafka 4 supports.
 const FETCH_VERSION_MIN: i16 = 4;
-/// Groups whose offsets are in memory together.
+/// The number of groups whose offsets are held in memory at once.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// Adds what the groups and the served versions tell.
+/// Adds the findings about groups and supported API versions.
 pub(super) async fn find_groups(
     client: &KafkaClient,
     chosen: &NameChoice,
@@ -60,7 +60,8 @@ pub(super) async fn find_groups(
     }
 }
 
-/// Adds the SCRAM users, or those that the target lacks, and the delegation tokens.
+/// Reports the delegation tokens and the SCRAM users. If the target's users are known, reports only the users that it
+/// lacks.
 pub(super) async fn find_users(
     source: &KafkaClient,
     target: Option<&KafkaClient>,

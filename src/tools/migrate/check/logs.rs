@@ -1,6 +1,6 @@
-//! The logs of the source: whether the login may read them, their formats, their size, and how fast they are read.
+//! Checks the source cluster's logs: read permission, message formats, size and read throughput.
 //!
-//! Invariant: it reads one batch of each partition, and for the rate about [`SAMPLE_BYTES`] at most.
+//! Invariant: reads one batch of each partition, plus at most about [`SAMPLE_BYTES`] to measure the throughput.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,13 +17,13 @@ use ottla_client::{ClientError, FetchedBatches, KafkaClient, PartitionName, Visi
 use ottla_records::{MAGIC, batches, layout, old_formats};
 
 const PROBES_AT_ONCE: usize = 32;
-/// The sample ends after so many bytes, or so much time. It reads the longest partitions from their starts.
+/// Limits on the size and duration of the throughput sample, which reads the longest partitions from the start.
 const SAMPLE_BYTES: u64 = 256 << 20;
 const SAMPLE_TIME: Duration = Duration::from_secs(3);
 const SAMPLE_PARTITIONS: usize = 16;
 const SAMPLE_FETCH_BYTES: i32 = 16 << 20;
 
-/// The offsets of the partitions that can be read.
+/// The offset ranges of the readable partitions.
 pub(super) type ReadableLogs = BTreeMap<PartitionName, Range<Offset>>;
 
 /// Reads the first batch of every partition.
@@ -55,7 +55,7 @@ pub(super) async fn probe(client: &KafkaClient, inventory: &TopicInventory, repo
     readable
 }
 
-/// Notes the size of the topics, and the time that their copy takes at `rate`, or else at a measured one.
+/// Records the size of the topics and the time to copy them, at `rate` or else at a measured rate.
 pub(super) async fn estimate(
     client: &KafkaClient,
     inventory: &TopicInventory,
@@ -89,14 +89,15 @@ pub(super) async fn estimate(
     report.bytes_with_replicas = Some(all);
 }
 
-/// The format of the batch at an offset. A leader exceeds the limit of one byte only for the first partition.
+/// The message format of the batch at an offset. Fetches one partition at a time, because a leader exceeds the one-byte
+/// limit only for the first partition.
 async fn magic_at(client: &KafkaClient, name: &PartitionName, offset: Offset) -> Result<Option<i8>, ClientError> {
     let mut fetched = client.fetch_many(&BTreeMap::from([(name.clone(), (offset, 1))]), Visible::Everything, 1).await;
     let fetched = fetched.remove(name).transpose()?.flatten();
     Ok(fetched.and_then(|fetched| fetched.records.get(layout::MAGIC).map(|magic| magic.cast_signed())))
 }
 
-/// `None` if nothing could be read.
+/// Measures the read throughput. `None` if nothing could be read.
 async fn measure(client: &KafkaClient, logs: &ReadableLogs) -> Option<CopyRate> {
     let mut longest: Vec<_> = logs.iter().filter(|(_, extent)| !extent.is_empty()).collect();
     longest.sort_by_key(|(_, extent)| Reverse(extent.end.abs_diff(extent.start)));

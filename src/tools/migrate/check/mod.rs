@@ -1,6 +1,7 @@
-//! What will move from a cluster, what will not, and how long the copy takes. `rules` is the table of findings.
+//! The pre-migration check: what will be migrated from a cluster, what will not, and how long the copy takes. `rules`
+//! is the table of findings.
 //!
-//! Invariant: a question that the source does not answer becomes a finding, and never counts as "there is none".
+//! Invariant: a failed request to the source becomes a finding, and is never treated as an empty result.
 
 mod clients;
 mod logs;
@@ -27,13 +28,13 @@ use transactions::TransactionEvidence;
 pub use report::{CopyRate, MoveFinding, MoveReport};
 pub use rules::{FindingLevel, FindingRule};
 
-/// A part of the source that is down is a finding, so the check does not wait long for it.
+/// An unavailable part of the source is reported as a finding, so the check does not wait long for it.
 const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(15), ..RetryPolicy::DEFAULT };
 /// Kafka's default of `transaction.max.timeout.ms`.
 const TRANSACTION_TIMEOUT_MAX_MS: i64 = 900_000;
 
-/// Checks the `topics` of a source; `rate` is in bytes per second, and is measured if it is `None`. It is an error if a
-/// side cannot list its topics.
+/// Checks the `topics` of a source cluster. `rate` is in bytes per second, and is measured if it is `None`. Fails if
+/// either cluster cannot list its topics.
 pub async fn run(
     source: &KafkaClient,
     target: Option<&KafkaClient>,
@@ -102,7 +103,7 @@ pub fn note_iam(report: &mut MoveReport) {
     report.find(HOSTED_PERMISSIONS, "Amazon MSK IAM policies");
 }
 
-/// Counts ACLs and quotas. False if the source is known to have no authorizer.
+/// Counts ACLs and quotas. Returns false if the source is known to have no authorizer.
 async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
     match source.describe_quotas().await {
         Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
@@ -136,7 +137,7 @@ async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report:
     true
 }
 
-/// Returns the retention of each topic whose settings are known.
+/// Checks the topic settings, and returns the retention of each topic whose settings are known.
 async fn judge_topics(
     source: &KafkaClient,
     inventory: &TopicInventory,
@@ -164,7 +165,7 @@ async fn judge_topics(
     retentions
 }
 
-/// Returns the settings of one of the brokers; none if no broker tells them.
+/// Checks the broker settings. Returns those of one broker, or an empty list if no broker reports them.
 async fn judge_brokers(
     source: &KafkaClient,
     inventory: &TopicInventory,

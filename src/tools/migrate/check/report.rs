@@ -1,4 +1,4 @@
-//! What a check has found: what moves, how long that takes, and the findings with their cures. Pure.
+//! The result of a migration check: what is migrated, how long that takes, and the findings with their remedies. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{byte_size, counted, printable, time_span};
 use ottla_client::ClientError;
 
-/// In the text; JSON has all.
+/// Limits for the text output. The JSON output is complete.
 const ITEMS_MAX: usize = 40;
 const PLACES_MAX: usize = 5;
 const LINE_WIDTH: usize = 116;
@@ -22,45 +22,46 @@ pub struct MoveReport {
     pub brokers: usize,
     pub topics: usize,
     pub partitions: usize,
-    /// From the log starts to the high watermarks. Compacted topics have fewer records.
+    /// The total number of offsets from the log starts to the high watermarks. Compacted topics have fewer records than
+    /// offsets.
     pub offsets: u64,
-    /// These are `None` if the source did not tell them.
+    /// These counts are `None` if the source did not report them.
     pub groups: Option<usize>,
     pub acls: Option<usize>,
     pub quotas: Option<usize>,
-    /// One replica of each partition, on the brokers' disks.
+    /// The size on the brokers' disks, counting one replica of each partition.
     pub bytes: Option<u64>,
     pub bytes_with_replicas: Option<u64>,
     pub rate: Option<CopyRate>,
     pub copy_ms: Option<i64>,
-    /// The gravest first.
+    /// The most severe first.
     pub findings: Vec<MoveFinding>,
 }
 
-/// The speed from which the time of the copy is computed.
+/// The throughput that the estimated copy time is based on.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct CopyRate {
     pub bytes_per_second: u64,
-    /// What was read to measure it; `None` if it was given.
+    /// The bytes that were read to measure it; `None` if the user specified the rate.
     pub sample_bytes: Option<u64>,
 }
 
-/// One kind of finding, with all that it is about.
+/// One kind of finding, with all the items that it applies to.
 #[derive(Clone, Debug, Serialize)]
 pub struct MoveFinding {
     #[serde(flatten)]
     pub rule: FindingRule,
-    /// Such as a setting with its value; each with the topics, partitions or brokers that have it.
+    /// Maps each item, such as a setting with its value, to the topics, partitions or brokers that have it.
     pub items: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl MoveReport {
-    /// True if a finding blocks the move.
+    /// True if a finding blocks the migration.
     pub fn is_blocked(&self) -> bool {
         self.count(FindingLevel::Blocker) > 0
     }
 
-    /// Adds an item to the finding of a rule. Returns its places.
+    /// Adds an item to a rule's finding, and returns the item's set of locations.
     pub(super) fn find(&mut self, rule: FindingRule, item: impl Into<String>) -> &mut BTreeSet<String> {
         let at = self.findings.binary_search_by_key(&rule, |finding| finding.rule).unwrap_or_else(|at| {
             self.findings.insert(at, MoveFinding { rule, items: BTreeMap::new() });
@@ -73,7 +74,7 @@ impl MoveReport {
         self.find(rule, item).insert(place.to_string());
     }
 
-    /// Notes that the source has not told something that the mirror needs. Returns the places.
+    /// Records that the source did not return something that the mirror needs. Returns the item's set of locations.
     pub(super) fn lacks(&mut self, what: &str, code: ErrorCode) -> &mut BTreeSet<String> {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         match code {
@@ -85,7 +86,7 @@ impl MoveReport {
         }
     }
 
-    /// The answer to a question that only the check asks; its error becomes a finding.
+    /// Unwraps the response to a request that only the check needs. An error becomes a finding.
     pub(super) fn told<T>(&mut self, what: &str, response: Result<T, ClientError>) -> Option<T> {
         response.map_err(|error| self.find_at(UNCHECKED, what, error.code())).ok()
     }
@@ -164,7 +165,7 @@ impl fmt::Display for MoveFinding {
     }
 }
 
-/// Writes a text beside its label, in lines that fit a terminal.
+/// Writes text next to its label, wrapped to fit a terminal.
 fn wrapped(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
     let mut line = format!("{label:7}");
     for word in text.split(' ') {

@@ -1,7 +1,7 @@
-//! What the target's first check of retention would delete from the source's logs.
+//! Predicts which of the source's records the target's first retention check would delete.
 //!
-//! Ottla's plan runs on an estimate of the chunks: the source says where the records that are old enough end, and how
-//! large a log is. Its records are taken to have equal sizes.
+//! Ottla's retention planner runs on estimated chunks: the source reports where the expired records end and how large
+//! each log is. All records of a log are assumed to have the same size.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -45,7 +45,7 @@ impl ExpiringLogs {
         let mut found = BTreeMap::new();
         for (name, log, rules) in limited() {
             let first_young = young.remove(name).and_then(|offset| report.told("record timestamps", offset));
-            // -1 says that no record is that young.
+            // -1 means that no record is recent enough.
             let first_young = first_young.map_or(log.start, |offset| if offset < 0 { log.end } else { offset });
             let sizes = inventory.sizes.iter().flat_map(BTreeMap::values).filter_map(|sizes| sizes.get(name));
             let bytes = sizes.copied().max().unwrap_or(0);
@@ -60,7 +60,8 @@ impl ExpiringLogs {
         ExpiringLogs(found)
     }
 
-    /// Reports what a group has yet to read of them. One that lags behind the log start has lost records before.
+    /// Reports the expiring records that a group has not consumed yet. A group whose offset is below the log start has
+    /// already lost records.
     pub(super) fn judge_group(&self, group: &str, commits: &StoredCommits, report: &mut MoveReport) {
         for (name, commit) in commits {
             let Some(forecast) = self.0.get(name).filter(|it| it.offsets.contains(&commit.offset)) else { continue };
@@ -70,7 +71,7 @@ impl ExpiringLogs {
         }
     }
 
-    /// Reports the partitions of topics that no group has made a blocker.
+    /// Reports the expiring partitions of the topics that were not already reported as blockers because of a group.
     pub(super) fn finish(self, report: &mut MoveReport) {
         for (name, forecast) in self.0 {
             let item = format!("set {} on {}", forecast.remedy(), name.topic);
@@ -85,7 +86,7 @@ impl ExpiringLogs {
     }
 }
 
-/// Chunks for a log of so many `bytes`, whose records before `first_young` are too old.
+/// Estimates the chunks of a log of size `bytes`, in which the records before `first_young` have expired.
 fn chunks(log: &Range<Offset>, first_young: Offset, bytes: u64, now_ms: WallMillis) -> impl Iterator<Item = Chunk> {
     let end = log.end;
     let per_offset = bytes as f64 / (log.end - log.start).max(1) as f64;

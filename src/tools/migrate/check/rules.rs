@@ -1,16 +1,16 @@
-//! The table of findings: how grave each is, what it means, and its cure.
+//! The table of migration findings: the severity, description and remedy of each.
 
 use serde::Serialize;
 
-/// How grave a finding is; the gravest comes first.
+/// The severity of a finding, the most severe first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FindingLevel {
-    /// The move would lose data, never end, or lock clients out.
+    /// The migration would lose data, never finish, or lock clients out.
     Blocker,
-    /// It does not move by itself, and someone must act or decide before the stop.
+    /// The item is not migrated automatically, so someone must act or decide before the cutover.
     Task,
-    /// It needs no action.
+    /// No action is needed.
     Note,
 }
 
@@ -18,7 +18,7 @@ pub enum FindingLevel {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub struct FindingRule {
     pub level: FindingLevel,
-    /// The name for scripts.
+    /// The identifier for use in scripts.
     pub code: &'static str,
     pub what: &'static str,
     pub cure: &'static str,

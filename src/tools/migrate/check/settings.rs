@@ -1,6 +1,7 @@
-//! The settings of the source's topics and brokers, judged by Ottla's table of settings. Pure.
+//! Checks the source's topic and broker settings against Ottla's settings table. Pure.
 //!
-//! Kafka hides the value of every key that is not in its own table, such as `super.users`, so those have only a name.
+//! Kafka hides the value of every key that is not in its own table, such as `super.users`, so only the names of those
+//! are known.
 
 use super::report::MoveReport;
 use super::rules::{
@@ -11,7 +12,7 @@ use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source};
 use ottla_client::{ConfigDescription, ConfigSource, ConfigValue};
 use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
 
-/// Keys that say where a node is, and how it finds the others: the target has its own. Each is a prefix.
+/// Prefixes of the keys that configure a node's location and how it finds other nodes. The target has its own values.
 const OF_THE_NODE: [&str; 13] = [
     "advertised.",
     "broker.id",
@@ -27,7 +28,7 @@ const OF_THE_NODE: [&str; 13] = [
     "process.roles",
     "zookeeper.",
 ];
-/// A key with one of these words names Java classes.
+/// A key that contains one of these words refers to Java classes.
 const OF_CLASSES: [&str; 5] = ["class", "classes", "interceptor", "interceptors", "reporters"];
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
@@ -58,7 +59,7 @@ pub(super) fn judge_broker(
     }
     let lists = set().filter(|setting| setting.name.ends_with("sasl.enabled.mechanisms"));
     let mut mechanisms: Vec<_> = lists.flat_map(|it| it.value.as_deref().unwrap_or_default().split(',')).collect();
-    // Kerberos is Kafka's default, which counts only on a listener with SASL.
+    // Kerberos is Kafka's default mechanism, but takes effect only on a SASL listener.
     if mechanisms.is_empty() && has_sasl_listener(settings) {
         mechanisms.push("GSSAPI");
     }
@@ -67,7 +68,7 @@ pub(super) fn judge_broker(
     }
 }
 
-/// The value that holds for a key.
+/// The effective value of a key.
 pub(super) fn value_of<'a>(settings: &'a [ConfigDescription], name: &str) -> Option<&'a str> {
     settings.iter().find(|setting| setting.effective.name == name)?.effective.value.as_deref()
 }
@@ -80,7 +81,7 @@ fn topic_rule(ConfigValue { name, value, source }: &ConfigValue) -> Option<Findi
     if name == "message.format.version" && ["0.8", "0.9", "0.10"].iter().any(|old| value.starts_with(old)) {
         return Some(OLD_FORMATS);
     }
-    // What a topic has from its brokers and does not take along is a finding about those.
+    // A value that is inherited from the brokers and not migrated is reported for the brokers, not for the topic.
     let is_own = *source == ConfigSource::Topic;
     let Some(row) = topic_row(name).filter(|_| !is_of_the_source(name)) else { return is_own.then_some(LEFT_OUT) };
     match row.honoured {

@@ -1,4 +1,4 @@
-//! The target beside the source: topics that clash, too few brokers, ACLs that nothing would enforce.
+//! Checks the target against the source for conflicting topics, too few brokers, and ACLs that would not be enforced.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use ottla_base::phrases::counted;
 use ottla_client::{ClientError, KafkaClient};
 use ottla_security::acl::AclFilter;
 
-/// Topics by name, each with its id, which is 0 if it has none.
+/// Topic IDs by name. The ID is 0 if the topic has none.
 type TopicIds = BTreeMap<String, u128>;
 
-/// Adds what keeps the source's topics and ACLs from the target.
+/// Adds the findings that prevent migrating the source's topics and ACLs to the target.
 pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicInventory; 2], report: &mut MoveReport) {
     let ours = report.told("topic IDs", topic_ids(clients[0]).await);
     if let Some((mut ours, mut theirs)) = ours.zip(report.told("topics on the target", topic_ids(clients[1]).await)) {
@@ -54,7 +54,7 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
     }
 }
 
-/// `None` unless the cluster is Ottla, and says which it encrypts.
+/// The encrypted topics. `None` unless the cluster is Ottla and reports them.
 async fn encrypted_topics(client: &KafkaClient) -> Option<Vec<String>> {
     let responses = client.keys().await.ok()?.answers;
     Some(responses.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
@@ -65,7 +65,7 @@ async fn topic_ids(client: &KafkaClient) -> Result<TopicIds, ClientError> {
     Ok(topics.filter_map(|topic| Some((topic.name?.to_string(), topic.topic_id.as_u128()))).collect())
 }
 
-/// Pure. A cluster takes no two topics whose names differ only in `.` and `_`.
+/// Pure. Finds name conflicts. A cluster does not allow two topics whose names differ only in `.` and `_`.
 fn judge_names(source: &TopicIds, target: &TopicIds, report: &mut MoveReport) {
     let taken: BTreeMap<_, _> = target.iter().map(|(name, id)| (name.replace('.', "_"), (name, id))).collect();
     for (name, id) in source {

@@ -1,7 +1,7 @@
-//! The transactions that hang at the source, by Kafka's own APIs.
+//! Finds hanging transactions on the source, using Kafka's own APIs.
 //!
 //! Invariant: a transaction is reported only if its leader had it open at the same offset both before and after the
-//! coordinators were asked, so one that merely ended in between is never taken for hanging.
+//! coordinators were queried, so one that merely ended in between is never mistaken for hanging.
 
 use std::time::Duration;
 
@@ -13,20 +13,21 @@ use ottla_base::error::ErrorCode;
 use ottla_base::phrases::time_span;
 use ottla_client::{CoordinatedTransaction, KafkaClient, LATEST, PartitionName, PartitionProducer, Visible};
 
-/// Between the two looks. Most transactions end within it.
+/// The pause between the two checks. Most transactions end within it.
 const PAUSE: Duration = Duration::from_secs(2);
 const WHAT: &str = "open transactions";
 
-/// What is known beside one transaction.
+/// Cluster-wide information for deciding whether a transaction is hanging.
 #[derive(Clone, Copy)]
 pub(super) struct TransactionEvidence {
-    /// The coordinators have told of all their transactions: Kafka 2.8 cannot, and an authorizer may hide some.
+    /// True if the coordinators have listed all their transactions. Kafka 2.8 cannot list them, and an authorizer may
+    /// hide some.
     pub is_list_complete: bool,
     /// The source's `transaction.max.timeout.ms`.
     pub timeout_max_ms: i64,
 }
 
-/// Adds the transactions that hang, and those of which that cannot be told.
+/// Reports the hanging transactions, and the open ones for which that cannot be determined.
 pub(super) async fn find(
     client: &KafkaClient,
     logs: &ReadableLogs,
@@ -78,7 +79,7 @@ async fn open_in(
     open
 }
 
-/// `None` for a transaction that its coordinator will end. Pure.
+/// Classifies an open transaction. `None` if its coordinator will end it. Pure.
 fn judge(
     partition: &PartitionName,
     known: Option<&CoordinatedTransaction>,

@@ -1,4 +1,4 @@
-//! Whether both clusters have the same ACLs. Cutover fences are ignored, because a mirror does not copy them.
+//! Checks that both clusters have the same ACLs. Cutover fences are ignored, because a mirror does not copy them.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,11 @@
-//! The records of a compacted partition that only one side has: whether compaction explains each of them. Pure.
+//! Checks whether compaction explains each record of a compacted partition that exists on only one side. Pure.
 //!
-//! Compaction removes a record that a later one of its key has replaced, a tombstone, an aborted record, a record
-//! without a key, and the marker of a transaction that has no records left. The last record of a key is none of these.
+//! Compaction removes records superseded by a later record with the same key, tombstones, aborted records, records
+//! without a key, and the markers of transactions that have no records left. The latest record of a key is none of
+//! these.
 //!
-//! Invariant: at most [`KEYS_MAX`] keys are remembered, by their hashes. A record beyond that is counted as unchecked.
+//! Invariant: at most [`KEYS_MAX`] keys are tracked, by their hashes. Records beyond that limit are counted as
+//! unchecked.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,13 +18,13 @@ const KEYS_MAX: usize = 100_000;
 /// The key of an abort marker.
 const ABORT: &[u8] = &[0, 0, 0, 0];
 
-/// The one-sided records of a partition, which are shown to it in the order of their offsets.
+/// Tracks the records of a partition that exist on only one side. Records must be passed in offset order.
 #[derive(Default)]
 pub(super) struct CompactionLedger {
-    /// The records that are the last of their key so far.
+    /// The one-sided records that are the latest for their key so far.
     last_of_key: BTreeMap<u64, LoneRecord>,
     transactions: BTreeMap<ProducerId, UnendedWrites>,
-    /// One-sided records, whether explained or not.
+    /// The number of one-sided records, whether or not compaction explains them.
     pub seen: u64,
     pub unchecked: u64,
 }
@@ -36,7 +38,7 @@ pub(super) struct LoneRecord {
     producer: ProducerId,
 }
 
-/// The records of a transaction whose marker has not come yet.
+/// The records of a transaction whose marker has not been seen yet.
 #[derive(Default)]
 struct UnendedWrites {
     first_lone: Option<Offset>,
@@ -44,12 +46,13 @@ struct UnendedWrites {
 }
 
 impl CompactionLedger {
-    /// False if the records of a batch that both sides have would change nothing here.
+    /// False if the records of a batch that both sides have cannot affect the ledger.
     pub(super) fn needs(&self, batch: &BatchHeader) -> bool {
         batch.is_transactional() || !self.last_of_key.is_empty()
     }
 
-    /// Takes a record that only `holder` has, or else both. False if compaction cannot have removed it.
+    /// Processes a record that only `holder` has, or that both sides have if there is no holder. Returns false if
+    /// compaction cannot have removed it.
     pub(super) fn see(&mut self, batch: &BatchHeader, record: &Record, holder: Option<ComparedSide>) -> bool {
         let offset = record.offset(batch);
         let producer = batch.producer_id;
@@ -81,7 +84,7 @@ impl CompactionLedger {
         true
     }
 
-    /// The one-sided records that nothing has replaced, by offset.
+    /// The one-sided records that no later record has superseded, sorted by offset.
     pub(super) fn unreplaced(&self) -> Vec<LoneRecord> {
         let mut left: Vec<_> = self.last_of_key.values().copied().collect();
         left.sort_by_key(|lone| lone.offset);

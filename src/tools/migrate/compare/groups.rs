@@ -1,4 +1,5 @@
-//! The offsets of groups on both sides, in the chosen topics. Of a share group these are its start offsets.
+//! Compares the consumer group offsets of both clusters in the selected topics. For a share group, these are its start
+//! offsets.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +12,10 @@ use ottla_base::phrases::counted;
 use ottla_client::migration::share_positions;
 use ottla_client::{ClientError, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
 
-/// Groups whose offsets are in memory together.
+/// The number of groups whose offsets are held in memory at once.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// Compares the groups that `patterns` choose, in the topics of which `is_compared` says so.
+/// Compares the groups that match `patterns`, in the topics for which `is_compared` returns true.
 pub(super) async fn compare_groups(
     clients: [&KafkaClient; 2],
     patterns: &[WholeNamePattern],
@@ -41,7 +42,7 @@ pub(super) async fn compare_groups(
         report.leave_out(format_args!("group {id}"), "excluded by groups.include or groups.exclude");
     }
     for ids in Vec::from_iter(ids).chunks(GROUPS_AT_ONCE) {
-        // The target comes first, so that a running mirror is never ahead.
+        // Read the target first, so that a running mirror never appears to be ahead.
         let of_target = commits(clients[1], &listed[1], ids).await;
         let of_source = commits(clients[0], &listed[0], ids).await;
         for ((id, source), target) in ids.iter().zip(of_source).zip(of_target) {
@@ -70,7 +71,7 @@ pub(super) async fn compare_groups(
     report
 }
 
-/// The commits of each of the groups `ids`; none for one that is not `listed`.
+/// The committed offsets of each group in `ids`; empty for a group that is not `listed`.
 async fn commits(
     client: &KafkaClient,
     listed: &BTreeMap<String, GroupListing>,

@@ -1,8 +1,9 @@
-//! Whether two clusters hold the same records at the same offsets, and the same group offsets, ACLs and users.
+//! Checks that two clusters hold the same records at the same offsets, and the same group offsets, ACLs and users.
 //!
-//! Invariants: whatever is chosen ends up in one of four places of the report: equal, different, unread, or not
-//! compared with its reason. Records are read as a `read_uncommitted` consumer gets them, with markers, up to the high
-//! watermarks at the start. The target is asked first, so that a running mirror never seems to be ahead.
+//! Invariants: everything selected ends up in one of four sections of the report: equal, different, unreadable, or not
+//! compared (with the reason). Records are read as by a `read_uncommitted` consumer, including markers, up to the high
+//! watermarks at the start of the comparison. The target is queried first, so that a running mirror never appears to be
+//! ahead.
 
 mod acls;
 mod compaction;
@@ -26,7 +27,7 @@ pub use plan::{ComparisonPlan, MoveMoment};
 pub use reading::ComparisonProgress;
 pub use report::{ComparisonRemark, ComparisonReport, Discrepancy, DiscrepancyKind};
 
-/// Compares two clusters. It is an error if a side cannot list its topics, or if the plan makes no sense for them.
+/// Compares two clusters. Fails if either cannot list its topics, or if the plan is not valid for them.
 pub async fn run(
     source: &KafkaClient,
     target: &KafkaClient,
@@ -61,7 +62,7 @@ pub async fn run(
     Ok(report)
 }
 
-/// Which topics and partitions each side has.
+/// Compares which topics and partitions exist on each side.
 fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &ComparisonPlan) -> ComparisonReport {
     let mut report = ComparisonReport::default();
     for (side, inventory) in ComparedSide::BOTH.into_iter().zip(inventories) {
@@ -109,7 +110,7 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
     report
 }
 
-/// A walk for each partition that both sides have, in the order of their names.
+/// Creates a walk for each partition that both sides have, in name order.
 async fn plan_walks(
     clients: [&KafkaClient; 2],
     [source, target]: [&TopicInventory; 2],

@@ -1,7 +1,8 @@
-//! The walk through one partition on both sides: by batches where they have the same bytes, else by records. Pure.
+//! Walks through one partition on both clusters, comparing whole batches where their bytes are identical, and
+//! individual records otherwise. Pure.
 //!
 //! Invariants: every offset below `at` has been compared, or has been reported as not compared. The walk holds at most
-//! one response of each side. Leader epochs are not compared: a converted batch has none of its own.
+//! one response from each side. Leader epochs are not compared, because a converted batch has none of its own.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,7 +21,7 @@ use ottla_records::{BatchHeader, Record, batches, crc_matches, layout, old_forma
 const AFTER_STOP: &str =
     "if the target has been in use since the cutover, add --after-stop to ignore the changes made since then";
 
-/// One partition, as far as it has been compared.
+/// The state of the comparison of one partition.
 pub(super) struct PartitionWalk {
     pub name: PartitionName,
     moment: MoveMoment,
@@ -35,7 +36,7 @@ pub(super) struct PartitionWalk {
     found: ComparisonReport,
 }
 
-/// The batches of one side that reach beyond `at`.
+/// The fetched batches of one side that extend beyond `at`.
 #[derive(Default)]
 struct FetchedLog {
     batches: VecDeque<(BatchHeader, Bytes)>,
@@ -47,7 +48,8 @@ struct FetchedLog {
 type PlacedRecord<'a> = (&'a BatchHeader, &'a Record);
 
 impl PartitionWalk {
-    /// A walk through the offsets that both `extents` have. What only one has is reported at once.
+    /// Creates a walk over the offsets that are in both `extents`. Offsets that only one side has are reported
+    /// immediately.
     pub(super) fn new(
         name: PartitionName,
         extents: [Range<Offset>; 2],
@@ -75,12 +77,12 @@ impl PartitionWalk {
         if self.has_failed { 0 } else { self.end().saturating_sub(self.at).max(0).unsigned_abs() }
     }
 
-    /// The offset from which a side must be fetched before the walk can go on.
+    /// The offset from which a side must be fetched before the walk can continue.
     pub(super) fn wanted(&self, side: ComparedSide) -> Option<Offset> {
         (self.offsets_left() > 0 && self.fetched[side as usize].batches.is_empty()).then_some(self.at)
     }
 
-    /// Takes what a side has answered to a fetch from [`PartitionWalk::wanted`]. False if it brings no whole batch.
+    /// Adds a side's response to a fetch at [`PartitionWalk::wanted`]. Returns false if it contains no complete batch.
     pub(super) fn take(&mut self, side: ComparedSide, log: Bytes) -> bool {
         let upgraded = old_formats::upgrade(log, 0);
         let whole = upgraded.and_then(|log| batches(log).collect::<Result<Vec<_>, _>>());
@@ -93,7 +95,7 @@ impl PartitionWalk {
         !fetched.is_empty()
     }
 
-    /// Compares as far as the batches of both sides reach.
+    /// Compares as far as batches have been fetched from both sides.
     pub(super) fn advance(&mut self) {
         while self.offsets_left() > 0 {
             let [Some(source), Some(target)] = self.fetched.each_ref().map(|log| log.batches.front().cloned()) else {
@@ -110,7 +112,7 @@ impl PartitionWalk {
         }
     }
 
-    /// Goes on at the later of two log starts. False if neither is ahead of the walk.
+    /// Skips to the later of the two log start offsets. Returns false if neither is ahead of the walk.
     pub(super) fn skip_to(&mut self, [source, target]: [Offset; 2]) -> bool {
         if source.max(target) <= self.at {
             return false;
@@ -120,7 +122,7 @@ impl PartitionWalk {
             self.found.leave_out(&self.name, format_args!("{}: deleted on the source", span(&gone)));
         }
         let lacking = self.at.max(source)..target.min(self.ends[Source as usize]);
-        // Streams deletes from these what it has processed.
+        // Kafka Streams purges processed records from repartition topics.
         let is_purged = self.name.topic.ends_with("-repartition");
         let is_emptied = lacking.start == source && lacking.end == self.ends[Source as usize] && !is_purged;
         if !lacking.is_empty() && self.moment == MoveMoment::AfterStop && is_emptied {
@@ -147,7 +149,7 @@ impl PartitionWalk {
         }
     }
 
-    /// What the walk has found.
+    /// Ends the walk and returns its report.
     pub(super) fn finish(mut self) -> ComparisonReport {
         if let Some(ledger) = self.ledger.take().filter(|_| !self.has_failed) {
             self.settle(&ledger);
@@ -238,12 +240,12 @@ impl PartitionWalk {
         let mut explained = ledger.seen - ledger.unchecked;
         let mut unchecked = ledger.unchecked;
         for lone in ledger.unreplaced() {
-            // A tombstone that the target lacks brings a key back, unless the target has compacted by itself.
+            // A tombstone that is missing on the target resurrects a key, unless the target has run its own compaction.
             if lone.is_tombstone && (lone.holder == Target || self.moment == MoveMoment::AfterStop) {
                 continue;
             }
             explained -= 1;
-            // What has replaced it may be among the records that only the other side has reached.
+            // The record that superseded it may be among those that only the other side has so far.
             if self.ends[lone.holder.other() as usize] > self.end() {
                 unchecked += 1;
                 continue;
@@ -275,7 +277,7 @@ impl PartitionWalk {
 }
 
 impl FetchedLog {
-    /// Hands out the records of the first batch that lie within `offsets`.
+    /// Removes and returns the records of the first batch that lie within `offsets`.
     fn take_records(&mut self, offsets: &Range<Offset>) -> Result<VecDeque<Record>, String> {
         let Some((header, batch)) = self.batches.front().filter(|(header, _)| header.base_offset < offsets.end) else {
             return Ok(VecDeque::new());

@@ -1,4 +1,4 @@
-//! What is to be compared, and which differences the moment of the move explains.
+//! What to compare, and which differences are expected at the current stage of the migration.
 
 use crate::migrate::inventory::{MovedTopics, WholeNamePattern};
 use ottla_client::migration::MigrationScope;
@@ -7,23 +7,23 @@ use ottla_client::migration::MigrationScope;
 #[derive(Clone, Debug)]
 pub struct ComparisonPlan {
     pub topics: MovedTopics,
-    /// Empty: all groups. `None`: no group.
+    /// The groups to compare. Empty selects all groups, and `None` selects none.
     pub groups: Option<Vec<WholeNamePattern>>,
     /// The mirror's settings limit the groups, ACLs and users further.
     pub scope: MigrationScope,
     pub has_acls: bool,
     pub moment: MoveMoment,
-    /// The differences that are named for each partition and each group.
+    /// The maximum number of differences listed for each partition and each group.
     pub named_max: usize,
 }
 
-/// Which side may be ahead of the other.
+/// The stage of the migration, which determines the side that may be ahead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MoveMoment {
-    /// Neither: both must end at the same offsets.
+    /// Neither side may be ahead: both must end at the same offsets.
     AtRest,
-    /// The source: the target may lack its newest records and commits.
+    /// The source may be ahead: the target may lack its newest records and commits.
     WhileMirroring,
-    /// The target: it may have newer records and commits, and may have deleted old records.
+    /// The target may be ahead: it may have newer records and commits, and may have deleted old records.
     AfterStop,
 }

@@ -1,7 +1,8 @@
-//! Feeds the walks of many partitions with fetches from both sides, round by round.
+//! Drives the walks of many partitions by fetching from both sides in rounds.
 //!
-//! Invariants: at most [`PARTITIONS_AT_ONCE`] walks hold batches. They begin in the order of their names, in which a
-//! leader fills its response, so a batch above the limit of a fetch is in the end the first, and is sent whole.
+//! Invariants: at most [`PARTITIONS_AT_ONCE`] walks hold batches. They start in name order, which is also the order in
+//! which a leader fills its response. A batch above the fetch limit therefore eventually comes first, and is sent
+//! whole.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +15,15 @@ use crate::migrate::inventory::extents;
 use ottla_client::{ClientError, FetchedBatches, KafkaClient, PartitionName, RetryPolicy, Visible};
 
 const PARTITIONS_AT_ONCE: usize = 32;
-/// What one round asks of a side, for all its partitions.
+/// The bytes requested from one side per round, across all partitions.
 const ROUND_BYTES: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
-/// After so many rounds that have waited in vain for a broker, no further partition is begun.
+/// After this many rounds in which a broker timed out, no more partitions are started.
 const TIMEOUTS_MAX: usize = 3;
 
 type FetchOutcomes = BTreeMap<PartitionName, Result<Option<FetchedBatches>, ClientError>>;
 
-/// How far a comparison of records is.
+/// The progress of a record comparison.
 #[derive(Clone, Copy, Debug)]
 pub struct ComparisonProgress {
     pub offsets: u64,
@@ -30,7 +31,7 @@ pub struct ComparisonProgress {
     pub partitions_left: usize,
 }
 
-/// Takes all `walks`, which are sorted by name, to their ends.
+/// Runs all `walks`, which must be sorted by name, to completion.
 pub(super) async fn walk_all(
     clients: [&KafkaClient; 2],
     walks: Vec<PartitionWalk>,
@@ -63,7 +64,7 @@ pub(super) async fn walk_all(
     report
 }
 
-/// Fetches what the walks want, and lets them go on. False if none has got anywhere.
+/// Fetches the data that the walks need, and advances them. Returns false if none made progress.
 async fn round(clients: [&KafkaClient; 2], walks: &mut [PartitionWalk], timeouts: &mut Vec<ComparedSide>) -> bool {
     let [of_source, of_target] = ComparedSide::BOTH.map(|side| fetch(clients[side as usize], side, walks));
     let (of_source, of_target) = join(of_source, of_target).await;
@@ -94,14 +95,14 @@ async fn fetch(client: &KafkaClient, side: ComparedSide, walks: &[PartitionWalk]
     client.fetch_many(&wanted.collect(), Visible::Everything, ROUND_BYTES).await
 }
 
-/// Lets the walks whose offset is out of range go on at the new log start. False if none could.
+/// Moves the walks whose offset is out of range to the new log start offset. Returns false if none could continue.
 async fn skip_deleted(
     clients: [&KafkaClient; 2],
     walks: &mut [PartitionWalk],
     out_of_range: &BTreeMap<PartitionName, ComparedSide>,
 ) -> bool {
     let names: Vec<_> = out_of_range.keys().cloned().collect();
-    // The target comes first, because a mirror deletes after its source.
+    // Read the target first, because a mirror deletes records later than its source.
     let of_target = extents(clients[1], &names).await;
     let of_source = extents(clients[0], &names).await;
     let mut has_skipped = false;

@@ -1,6 +1,6 @@
-//! What a comparison has found: what is equal, what differs, what could not be read, and what was left out. Pure.
+//! The result of a comparison: what is equal, what differs, what could not be read, and what was skipped. Pure.
 //!
-//! Invariant: a report never shows keys, values or headers, which may be secret.
+//! Invariant: a report never shows keys, values or headers, which may be confidential.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use serde::Serialize;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped, printable};
 
-/// Of each list in the text; JSON has all.
+/// The maximum length of each list in the text output. The JSON output is complete.
 const LINES_MAX: usize = 100;
 
 /// One of the two clusters.
@@ -24,20 +24,20 @@ pub(super) enum ComparedSide {
 pub struct ComparisonReport {
     /// The partitions that were read up to the end of what both sides have.
     pub partitions: u64,
-    /// The records, markers among them, that are equal on both sides.
+    /// The number of records, including markers, that are equal on both sides.
     pub equal_records: u64,
-    /// Those of them that are in batches with the same bytes.
+    /// How many of the equal records are in byte-identical batches.
     pub equal_by_bytes: u64,
-    /// What was read from the source.
+    /// The bytes read from the source.
     pub bytes: u64,
     pub equal_group_offsets: u64,
-    /// It counts those, too, that `differences` has no room for.
+    /// The number of differences, including those omitted from `differences`.
     pub difference_count: u64,
-    /// The first of each partition and of each group.
+    /// The first differences of each partition and each group.
     pub differences: Vec<Discrepancy>,
-    /// What should have been compared, and could not be read.
+    /// Items that should have been compared, but could not be read.
     pub unread: Vec<ComparisonRemark>,
-    /// What only one side has, for a good reason.
+    /// Items that only one side has, for an expected reason.
     pub not_compared: Vec<ComparisonRemark>,
 }
 
@@ -60,9 +60,9 @@ pub enum DiscrepancyKind {
     Partitions,
     LogStart,
     LogEnd,
-    /// A record is at the source alone.
+    /// A record exists only on the source.
     Missing,
-    /// A record is at the target alone.
+    /// A record exists only on the target.
     Extra,
     Marker,
     Transaction,
@@ -166,7 +166,7 @@ impl fmt::Display for ComparisonReport {
 }
 
 impl DiscrepancyKind {
-    /// The word in the text and in JSON.
+    /// The name of this kind in the text and JSON output.
     pub fn word(self) -> &'static str {
         match self {
             DiscrepancyKind::Topic => "topic",
@@ -195,7 +195,7 @@ impl Serialize for DiscrepancyKind {
     }
 }
 
-/// `orders-0, offset 7: value: …`.
+/// Formats as `orders-0, offset 7: value: …`.
 impl fmt::Display for Discrepancy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let group = self.group.as_ref().map(|group| format!("group {group}, ")).unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Walks through logs that are written as text, and comparisons of commits.
+//! Tests of partition walks over logs written as text, and of offset commit comparisons.
 //!
-//! A log is batches with blanks between them: `3:a=1,b=2` has two records from offset 3 on, `a=` is a tombstone. A `t`
-//! before the offset puts the batch into a transaction; `5:commit` and `5:abort` are its markers.
+//! A log is a space-separated list of batches: `3:a=1,b=2` has two records starting at offset 3, and `a=` is a
+//! tombstone. A `t` before the offset makes the batch transactional; `5:commit` and `5:abort` are the transaction's
+//! markers.
 
 use std::ops::Range;
 

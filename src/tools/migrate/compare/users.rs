@@ -1,5 +1,5 @@
-//! Whether two Ottla clusters have the same SCRAM credentials. Kafka does not expose credentials, and a mirror does not
-//! copy them from Kafka.
+//! Checks that two Ottla clusters have the same SCRAM credentials. Kafka does not expose credentials, and a mirror does
+//! not copy them from Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 

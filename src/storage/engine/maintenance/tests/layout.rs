@@ -1,4 +1,4 @@
-//! Sorting from memory, sealing in place on a saturated disk, and merging.
+//! Tests of sorting from memory, sealing in place on a saturated disk, and merging.
 
 use super::*;
 use crate::engine::EngineLayout;
