@@ -9,12 +9,12 @@
 //! * `framing`: the wire format of the private API.
 //! * `nodes`, `clients`, `groups`, `transactions`, `loads`, `refusals`: diagnostics.
 //! * `balancing`, `delays`, `tier`, `upgrade`, `roles`: the status of those features.
-//! * `damage`, `mirrors`, `orders`: commands to skip corrupt records, control mirrors, and start erasure and key jobs.
+//! * `damage`, `mirrors`, `jobs`: commands to skip corrupt records, control mirrors, and start erasure and key jobs.
 //! * `connect`: the connectors of Kafka Connect, and commands to pause, resume and restart them.
 //!
 //! Invariants:
 //! * Nodes of different versions interoperate: a field is never renamed, and every new field has a default.
-//! * Requests are read-only, except for the commands in `connect`, `damage`, `mirrors` and `orders`.
+//! * Requests are read-only, except for the commands in `connect`, `damage`, `mirrors` and `jobs`.
 //! * The size of every response is bounded.
 //!
 //! Test suites in `compat-tests`: `operations-fuzzer`, `commands`, `console`, `public-api`.

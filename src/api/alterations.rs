@@ -35,7 +35,7 @@ pub struct RequestedAlteration<'a> {
     pub replace: bool,
 }
 
-/// Applies the well-formed changes. The results are in the same order as `asked`.
+/// Applies the well-formed changes. The results are in the same order as `requested`.
 pub async fn alter(
     ctx: &Context,
     requested: &[RequestedAlteration<'_>],

@@ -61,7 +61,7 @@ pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, fram
     let client = LoggingIn { services, connection, session, offered, frame: frame.clone(), user: OnceLock::new() };
     match session.take() {
         SaslState::Greeting { knows_versions } => match header::api_key(&frame) {
-            Some(table::API_VERSIONS) if !knows_versions => client.tell_versions(frame).await,
+            Some(table::API_VERSIONS) if !knows_versions => client.report_versions(frame).await,
             Some(SASL_HANDSHAKE) => client.shake_hands(frame, None),
             _ if frame.starts_with(GSS_TOKEN_START) => {
                 client.refuse("the client sent a Kerberos token without a SASL handshake; upgrade its Kafka library")
@@ -139,7 +139,7 @@ impl LoggingIn<'_> {
     fn context(&self, admitted: Result<Admitted, String>, frame: &Bytes) -> Result<(Context, Bytes), DispatchOutcome> {
         match admitted {
             Err(why) => Err(self.refuse(&why)),
-            Ok(Admitted::Question { .. }) => Err(self.refuse("unexpected admin request during SASL handshake")),
+            Ok(Admitted::AdminRequest { .. }) => Err(self.refuse("unexpected admin request during SASL handshake")),
             Ok(Admitted::UnknownApiVersions { correlation_id }) => {
                 self.session.put(SaslState::Greeting { knows_versions: false });
                 Err(api_versions::reject_unknown_version(correlation_id))
@@ -154,14 +154,14 @@ impl LoggingIn<'_> {
     }
 
     /// Responds to ApiVersions. After an error, the client may send the request again.
-    async fn tell_versions(&self, frame: Bytes) -> DispatchOutcome {
+    async fn report_versions(&self, frame: Bytes) -> DispatchOutcome {
         let (ctx, body) = match self.context(admit(&frame, self.connection.controller), &frame) {
             Ok(admitted) => admitted,
             Err(outcome) => return outcome,
         };
         let Some(request) = decode::<ApiVersionsRequest>(&ctx, body) else { return DispatchOutcome::Close };
         let reply = api_versions::handle(&ctx, request).await;
-        let knows_versions = matches!(&reply, Reply::Now(answer) if answer.error_code == 0);
+        let knows_versions = matches!(&reply, Reply::Now(response) if response.error_code == 0);
         self.session.put(SaslState::Greeting { knows_versions });
         finish(ctx, reply)
     }
@@ -265,7 +265,7 @@ impl LoggingIn<'_> {
             SaslStep::Continue(response) => {
                 login.renews = renews;
                 self.session.put(SaslState::Exchange(login));
-                self.answer(to, response, Duration::ZERO)
+                self.respond(to, response, Duration::ZERO)
             }
             SaslStep::Done { user, is_token, groups, answer: response, expires_ms } => {
                 let (principal, expires_ms) = match delegated(&user).filter(|_| is_token) {
@@ -291,7 +291,7 @@ impl LoggingIn<'_> {
                 if is_silent {
                     DispatchOutcome::Silent
                 } else {
-                    self.answer(to, response, session_max.unwrap_or_default())
+                    self.respond(to, response, session_max.unwrap_or_default())
                 }
             }
             SaslStep::Refused { why, told } => {
@@ -333,7 +333,7 @@ impl LoggingIn<'_> {
             Ok(Admitted::UnknownApiVersions { .. }) => {
                 return self.refuse("unsupported version of the ApiVersions request during SASL handshake");
             }
-            Ok(Admitted::Question { .. }) => return self.refuse("unexpected admin request during SASL handshake"),
+            Ok(Admitted::AdminRequest { .. }) => return self.refuse("unexpected admin request during SASL handshake"),
             Err(why) => return self.refuse(&why),
         };
         let response = match request.api_key {
@@ -346,7 +346,7 @@ impl LoggingIn<'_> {
         self.respond_and_close("unexpected request during SASL handshake", response)
     }
 
-    fn answer(&self, to: Option<ResponseTo>, token: Vec<u8>, lifetime: Duration) -> DispatchOutcome {
+    fn respond(&self, to: Option<ResponseTo>, token: Vec<u8>, lifetime: Duration) -> DispatchOutcome {
         let Some(to) = to else { return DispatchOutcome::Now(Response::forwarded(token.into())) };
         let lifetime_ms = if to.version > 0 { i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX) } else { 0 };
         let response = SaslAuthenticateResponse::default().with_auth_bytes(token.into()).with_error_message(None);

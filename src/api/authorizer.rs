@@ -82,12 +82,12 @@ impl Access {
 
     /// True if the requester has the `required` permission on the resource called `name`.
     pub fn allows(&self, required: Requirement, name: &str) -> bool {
-        self.answer(required, name, Concern::Named)
+        self.decide(required, name, Concern::Named)
     }
 
     /// As [`Access::allows`], for a topic that the request has named by its id.
     pub(crate) fn allows_found(&self, operation: Operation, topic: &str) -> bool {
-        self.answer(operation.on(ResourceType::Topic), topic, Concern::ById)
+        self.decide(operation.on(ResourceType::Topic), topic, Concern::ById)
     }
 
     /// Like [`Access::check`], but for deciding what a response shows.
@@ -97,16 +97,16 @@ impl Access {
 
     /// True if the requester may perform `operation`, regardless of what the API requires. The check is not audited.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.answer(operation.on(resource_type), name, Concern::Listed)
+        self.decide(operation.on(resource_type), name, Concern::Listed)
     }
 
     /// True if the requester has the permission that the API requires on a resource of this type.
     fn meets(&self, resource_type: ResourceType, name: &str, concern: Concern) -> bool {
         let required = self.requirements.iter().find(|required| required.resource_type == resource_type);
-        required.is_some_and(|required| self.answer(*required, name, concern))
+        required.is_some_and(|required| self.decide(*required, name, concern))
     }
 
-    fn answer(&self, required: Requirement, name: &str, concern: Concern) -> bool {
+    fn decide(&self, required: Requirement, name: &str, concern: Concern) -> bool {
         let Requirement { operation, resource_type, or_on_cluster } = required;
         if name == JOB_ARCHIVE_TOPIC && resource_type == ResourceType::Topic && !self.may_use_archive(operation) {
             return false;

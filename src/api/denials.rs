@@ -564,7 +564,8 @@ authorized!(OffsetFetchRequest => OffsetFetchResponse, |request, access| {
     // Before version 8 a request has a single group, and before version 2 the group's error is repeated in every
     // partition.
     if access.version < 8 {
-        let (group, all) = (access.group(&request.group_id), request.topics.is_none());
+        let group = access.group(&request.group_id);
+        let all = request.topics.is_none();
         return match group {
             Err(code) if access.version >= 2 => {
                 Verdict::Denied(OffsetFetchResponse::default().with_error_code(code.code()))

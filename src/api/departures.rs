@@ -14,17 +14,13 @@ use ottla_coordinator::group::{GroupId, MemberId, MemberStillConnected};
 pub(crate) struct DepartureWatch {
     services: Weak<Services>,
     connection: Weak<Connection>,
-    news: MemberStillConnected,
+    notice: MemberStillConnected,
 }
 
 impl DepartureWatch {
     pub(crate) fn new(ctx: &Context, group: &GroupId, member_id: &MemberId) -> DepartureWatch {
-        let changes = MemberStillConnected { group: group.clone(), member_id: member_id.clone() };
-        DepartureWatch {
-            services: Arc::downgrade(&ctx.services),
-            connection: Arc::downgrade(&ctx.connection),
-            news: changes,
-        }
+        let notice = MemberStillConnected { group: group.clone(), member_id: member_id.clone() };
+        DepartureWatch { services: Arc::downgrade(&ctx.services), connection: Arc::downgrade(&ctx.connection), notice }
     }
 
     /// Starts the watch after the member has left. If its connection stays open, the coordinator is notified.
@@ -34,9 +30,9 @@ impl DepartureWatch {
         env.clone().spawn(async move {
             env.sleep(wait).await;
             let Some(services) = self.services.upgrade().filter(|_| self.connection.strong_count() > 0) else { return };
-            let group = self.news.group.clone();
+            let group = self.notice.group.clone();
             // Errors are ignored, because a new coordinator has no history for the member.
-            let _ = services.groups.send(&group, self.news).await;
+            let _ = services.groups.send(&group, self.notice).await;
         });
     }
 }

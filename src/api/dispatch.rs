@@ -116,12 +116,12 @@ async fn dispatch_admitted(
             };
             ctx.note_request();
             match with_faults::target(&ctx) {
-                Some(target) => Box::pin(with_faults::handle(ctx, target, api, (frame, body))).await,
+                Some(target) => Box::pin(with_faults::handle(ctx, target, api, frame, body)).await,
                 None if is_for_controller(&ctx, api) => Box::pin(run_on_controller(ctx, api, frame, body)).await,
                 None => run(ctx, api, body).await,
             }
         }
-        Admitted::Question { request, body } => {
+        Admitted::AdminRequest { request, body } => {
             let ctx = Context { spent, ..Context::new(services, connection, request, request_bytes, received) };
             ctx.note_request();
             admin::handle(ctx, body)

@@ -22,8 +22,8 @@ const INCREMENTAL_ALTER_CONFIGS_VERSION: i16 = 1;
 /// The controller's results, keyed by resource type and name.
 type ResultsByResource = BTreeMap<(i8, String), Result<(), ApiError>>;
 
-/// Sends the changes to the active controller, and returns the results in the order of `asked`. Returns `None` if no
-/// controller accepted them, in which case this node handles them.
+/// Sends the changes to the active controller, and returns the results in the order of `requested`. Returns `None` if
+/// no controller accepted them, in which case this node handles them.
 pub async fn forward_alterations(
     ctx: &Context,
     requested: &[RequestedAlteration<'_>],

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::context::Services;
 use crate::in_process::in_process_client;
-use crate::job_details::facts_of;
+use crate::job_details::details_of;
 use ottla_admin::jobs::JobDetails;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC as TOPIC, TopicId};
@@ -75,8 +75,8 @@ pub async fn keep_job_archive(services: Arc<Services>) {
 
 async fn round(services: &Arc<Services>, image: &ClusterImage) -> Result<(), ApiError> {
     let mut loaded = Ok(());
-    for wanted in ArchivedJobs::of(&services.partitions).wanted() {
-        loaded = loaded.and(load(services, wanted).await);
+    for (topic, after) in ArchivedJobs::of(&services.partitions).wanted() {
+        loaded = loaded.and(load(services, topic, after).await);
     }
     let archiver = || maintenance_broker(&image.brokers);
     let due = due_jobs(image);
@@ -117,8 +117,8 @@ async fn store(services: &Arc<Services>, image: &ClusterImage, jobs: &[&JobState
     }
     for state in jobs {
         let id = state.order.id;
-        let facts = facts_of(image, state);
-        let json = serde_json::to_vec(&facts).map_err(|error| ClientError::Invalid(error.to_string()))?;
+        let details = details_of(image, state);
+        let json = serde_json::to_vec(&details).map_err(|error| ClientError::Invalid(error.to_string()))?;
         let key = format!("{id}-{:x}", services.env.random_u64());
         let mut batch = BatchBuilder::new(id.into());
         batch.push(id.into(), Some(key.as_bytes()), Some(&json), &[]);
@@ -127,13 +127,13 @@ async fn store(services: &Arc<Services>, image: &ClusterImage, jobs: &[&JobState
     Ok(())
 }
 
-async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Result<(), ApiError> {
+async fn load(services: &Arc<Services>, topic: TopicId, after: u32) -> Result<(), ApiError> {
     let image = services.metadata.image();
     let topic_id = topic.to_string();
     let mut jobs = Vec::new();
     let ids = after.saturating_add(1)..=archived_up_to(&image);
-    let mut visit = |facts: JobDetails| {
-        jobs.extend(Some(facts).filter(|it| it.topic_id == topic_id).and_then(|it| erasure_of(&it)).map(Arc::new));
+    let mut visit = |details: JobDetails| {
+        jobs.extend(Some(details).filter(|it| it.topic_id == topic_id).and_then(|it| erasure_of(&it)).map(Arc::new));
         ControlFlow::Continue(())
     };
     visit_archive(services, ids, &mut visit).await?;
@@ -174,8 +174,8 @@ pub(crate) async fn visit_archive(
             }
             next_id = header.max_timestamp + 1;
             for record in records(&batch).map_err(|error| damaged(error.to_string()))? {
-                let facts = serde_json::from_slice(record.value.as_deref().unwrap_or_default());
-                if visit(facts.map_err(|error| damaged(error.to_string()))?).is_break() {
+                let details = serde_json::from_slice(record.value.as_deref().unwrap_or_default());
+                if visit(details.map_err(|error| damaged(error.to_string()))?).is_break() {
                     return Ok(());
                 }
             }

@@ -4,7 +4,7 @@ use ottla_admin::jobs::{JobAction, JobDetails, JobEnd, JobWork, to_hex};
 use ottla_metadata::{ClusterImage, JobKind, JobReport, JobState, awaited_by};
 
 /// Returns all details of a job, including its salt and hashes.
-pub(crate) fn facts_of(image: &ClusterImage, state: &JobState) -> JobDetails {
+pub(crate) fn details_of(image: &ClusterImage, state: &JobState) -> JobDetails {
     let job = &state.order;
     let (awaited, awaits_tier) = awaited_by(state, image);
     let shows_hashes = job.kind.erases();

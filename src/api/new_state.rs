@@ -181,19 +181,19 @@ fn admit_to_image(ctx: &Context, image: &ClusterImage, more: usize, pending: usi
     let limit = acl_bytes(memory.shares().limit_bytes);
     match more == 0 || memory.acls.admit(&owner_of(&ctx.principal), more, (used, limit)) {
         true => Ok(()),
-        false => Err(rejection(ctx, "ACLs and group settings", (used, limit))),
+        false => Err(rejection(ctx, "ACLs and group settings", used, limit)),
     }
 }
 
 fn admit(ctx: &Context, state: &StateLimit, kind: &str, more: usize) -> Result<(), ApiError> {
     match state.admit(&owner_of(&ctx.principal), more) {
         true => Ok(()),
-        false => Err(rejection(ctx, kind, (state.used(), state.limit()))),
+        false => Err(rejection(ctx, kind, state.used(), state.limit())),
     }
 }
 
 /// Builds the error for rejected state. Also logs the reason, because several responses have no field for it.
-fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiError {
+fn rejection(ctx: &Context, kind: &str, used: usize, limit: usize) -> ApiError {
     let used = byte_size(used as u64);
     let limit = byte_size(limit as u64);
     let reason = format!(

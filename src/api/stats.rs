@@ -21,7 +21,7 @@ pub struct ApiStats {
 #[derive(Default)]
 struct Counters {
     requests: AtomicU64,
-    answers: TimeHistogram,
+    response_times: TimeHistogram,
     /// In the order of [`ErrorCode::ALL`].
     errors: OnceLock<Box<[AtomicU64]>>,
 }
@@ -53,7 +53,7 @@ impl ApiStats {
     /// Records that a response was encoded, `taken` after its request arrived.
     pub fn answered(&self, api_key: i16, taken: Duration) {
         if let Some(counters) = self.counters(api_key) {
-            counters.answers.note(taken);
+            counters.response_times.note(taken);
         }
     }
 
@@ -77,7 +77,7 @@ impl ApiStats {
     /// The counters of one API; all zero for a key that does not exist.
     pub fn read(&self, api_key: i16) -> ApiReading {
         let Some(counters) = self.counters(api_key) else { return ApiReading::default() };
-        ApiReading { requests: counters.requests.load(Ordering::Relaxed), answers: counters.answers.read() }
+        ApiReading { requests: counters.requests.load(Ordering::Relaxed), answers: counters.response_times.read() }
     }
 
     fn counters(&self, api_key: i16) -> Option<&Counters> {

@@ -460,7 +460,7 @@ pub(super) enum Admitted {
         body: Bytes,
     },
     /// An admin request outside Kafka's APIs. It has no row here, because [`crate::admin`] has its own table.
-    Question {
+    AdminRequest {
         request: RequestHead,
         body: Bytes,
     },
@@ -482,7 +482,7 @@ pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> b
     let (request, body) = header::parse(frame).map_err(|malformed| format!("request header: {malformed}"))?;
     let RequestHead { api_key, version, correlation_id, .. } = request;
     if api_key == ADMIN_API && version == 0 && !controller {
-        return Ok(Admitted::Question { request, body });
+        return Ok(Admitted::AdminRequest { request, body });
     }
     let Some(api) = find(api_key).filter(|api| api.scope.covers(controller)) else {
         return Err(format!("invalid API key {api_key} on this listener"));

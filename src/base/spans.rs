@@ -153,7 +153,8 @@ mod tests {
         fn every_offset_has_the_value_of_its_last_change(
             changes in prop::collection::vec((0i64..20, 0i64..8, 0u8..4), 1..30),
         ) {
-            let (mut spans, mut expected) = (Spans::default(), [None; 32]);
+            let mut spans = Spans::default();
+            let mut expected = [None; 32];
             for (first, length, value) in changes {
                 let value = (value > 0).then_some(value);
                 spans.change(first, first + length, |_| value);

@@ -70,7 +70,7 @@ pub struct FetchSession {
     /// The positions of the partitions that the next round visits.
     listed: BTreeSet<u64>,
     /// The reader of the last request, and its change list.
-    news: Option<(FetchReader, Arc<ChangedPartitions>)>,
+    changes: Option<(FetchReader, Arc<ChangedPartitions>)>,
 }
 
 impl std::fmt::Debug for FetchSession {
@@ -348,7 +348,12 @@ mod tests {
         }
     }
 
-    fn ask(id: i32, epoch: i32, wanted: Vec<(FetchKey, PartitionFetch)>, forgotten: Vec<FetchKey>) -> SessionRequest {
+    fn session_request(
+        id: i32,
+        epoch: i32,
+        wanted: Vec<(FetchKey, PartitionFetch)>,
+        forgotten: Vec<FetchKey>,
+    ) -> SessionRequest {
         SessionRequest {
             session_id: id,
             session_epoch: epoch,
@@ -370,23 +375,31 @@ mod tests {
     #[test]
     fn a_session_continues_with_its_next_epoch_only() {
         let sessions = FetchSessions::new(10);
-        let first = sessions.begin(ask(0, 0, vec![(key(0), wanted(0)), (key(1), wanted(0))], vec![])).ok().unwrap();
+        let first =
+            sessions.begin(session_request(0, 0, vec![(key(0), wanted(0)), (key(1), wanted(0))], vec![])).ok().unwrap();
         assert_eq!((first.session_id, first.is_incremental), (77, false));
-        assert_eq!(sessions.begin(ask(77, 2, vec![], vec![])).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
-        let next = sessions.begin(ask(77, 1, vec![(key(1), wanted(5))], vec![])).ok().unwrap();
+        assert_eq!(
+            sessions.begin(session_request(77, 2, vec![], vec![])).err(),
+            Some(ErrorCode::InvalidFetchSessionEpoch)
+        );
+        let next = sessions.begin(session_request(77, 1, vec![(key(1), wanted(5))], vec![])).ok().unwrap();
         assert!(next.is_incremental);
         assert_eq!(next.wanted, vec![(key(0), wanted(0)), (key(1), wanted(5))]);
-        let shrunk = sessions.begin(ask(77, 2, vec![], vec![key(0)])).ok().unwrap();
+        let shrunk = sessions.begin(session_request(77, 2, vec![], vec![key(0)])).ok().unwrap();
         assert_eq!(shrunk.wanted, vec![(key(1), wanted(5))]);
-        let emptied = sessions.begin(ask(77, 3, vec![], vec![key(1)])).ok().unwrap();
+        let emptied = sessions.begin(session_request(77, 3, vec![], vec![key(1)])).ok().unwrap();
         assert_eq!(emptied.session_id, 0);
-        assert_eq!(sessions.begin(ask(77, 4, vec![], vec![])).err(), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(
+            sessions.begin(session_request(77, 4, vec![], vec![])).err(),
+            Some(ErrorCode::FetchSessionIdNotFound)
+        );
     }
 
     #[test]
     fn responses_contain_changes_and_records_move_a_partition_behind() {
         let sessions = FetchSessions::new(10);
-        let plan = sessions.begin(ask(0, 0, vec![(key(0), wanted(0)), (key(1), wanted(0))], vec![])).ok().unwrap();
+        let plan =
+            sessions.begin(session_request(0, 0, vec![(key(0), wanted(0)), (key(1), wanted(0))], vec![])).ok().unwrap();
         let session = plan.session.unwrap();
         assert!(session.lock().update(&key(0), &read(3, true), false));
         assert!(session.lock().update(&key(1), &read(3, false), false));
@@ -401,7 +414,7 @@ mod tests {
         assert!(session.lock().update(&key(1), &read(4, false), false), "a follower says that it has not heard");
         session.lock().put(key(1), PartitionFetch { high_watermark: 4, ..follower });
         assert!(!session.lock().update(&key(1), &read(4, false), false), "now it has");
-        let next = sessions.begin(ask(77, 1, vec![], vec![])).ok().unwrap();
+        let next = sessions.begin(session_request(77, 1, vec![], vec![])).ok().unwrap();
         let order: Vec<i32> = next.wanted.iter().map(|(key, _)| key.partition).collect();
         assert_eq!(order, vec![1, 0]);
     }
@@ -419,9 +432,15 @@ mod tests {
     #[test]
     fn a_full_cache_gives_no_session_unless_one_is_idle() {
         let sessions = FetchSessions::new(1);
-        assert_eq!(sessions.begin(ask(0, 0, vec![(key(0), wanted(0))], vec![])).ok().unwrap().session_id, 77);
-        assert_eq!(sessions.begin(ask(0, 0, vec![(key(0), wanted(0))], vec![])).ok().unwrap().session_id, 0);
-        let mut later = ask(0, 0, vec![(key(0), wanted(0))], vec![]);
+        assert_eq!(
+            sessions.begin(session_request(0, 0, vec![(key(0), wanted(0))], vec![])).ok().unwrap().session_id,
+            77
+        );
+        assert_eq!(
+            sessions.begin(session_request(0, 0, vec![(key(0), wanted(0))], vec![])).ok().unwrap().session_id,
+            0
+        );
+        let mut later = session_request(0, 0, vec![(key(0), wanted(0))], vec![]);
         later.now_ms = EVICTABLE_AFTER_MS + 1;
         assert_ne!(sessions.begin(later).ok().unwrap().session_id, 0);
     }
@@ -430,18 +449,24 @@ mod tests {
     fn a_follower_evicts_a_consumer_and_a_larger_session_a_smaller_one() {
         let sessions = FetchSessions::new(2);
         let many = |count: i32| (0..count).map(|index| (key(index), wanted(0))).collect::<Vec<_>>();
-        let mut asks = 0;
+        let mut requests = 0;
         let mut begin = |is_follower: bool, count: i32, now_ms: u64| {
-            asks += 1;
-            let ask = SessionRequest { is_follower, now_ms, random: asks << 1, ..ask(0, 0, many(count), vec![]) };
-            sessions.begin(ask).ok().map(|plan| plan.session_id)
+            requests += 1;
+            let request = SessionRequest {
+                is_follower,
+                now_ms,
+                random: requests << 1,
+                ..session_request(0, 0, many(count), vec![])
+            };
+            sessions.begin(request).ok().map(|plan| plan.session_id)
         };
         assert_eq!([begin(false, 3, 0), begin(false, 2, 0)], [Some(1), Some(2)]);
         assert_eq!(begin(false, 9, 0), Some(0), "they have just come");
         assert_eq!(begin(true, 1, 0), Some(4), "in the place of the smaller one");
         assert_eq!(begin(true, 1, 0), Some(5), "in the place of the other one");
         assert_eq!(begin(true, 9, 0), Some(0), "followers turn no follower out");
-        let resume = |id: i32| SessionRequest { is_follower: true, now_ms: 1, ..ask(id, 1, vec![], vec![]) };
+        let resume =
+            |id: i32| SessionRequest { is_follower: true, now_ms: 1, ..session_request(id, 1, vec![], vec![]) };
         assert!(sessions.begin(resume(4)).is_ok() && sessions.begin(resume(5)).is_ok());
         // Used a moment ago, and long there.
         assert_eq!(begin(false, 9, EVICTABLE_AFTER_MS + 1), Some(0), "a consumer turns no follower out");

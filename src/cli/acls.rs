@@ -248,7 +248,7 @@ impl AclChoiceArgs {
     }
 }
 
-/// What `--producer` and `--consumer` stand for, as in Kafka's tool.
+/// Returns the operations that `--producer` and `--consumer` imply for a resource type, as in Kafka's tool.
 pub(super) fn client_operations(resource_type: ResourceType, produces: bool, consumes: bool) -> Vec<Operation> {
     let (of_producer, of_consumer): (&[Operation], &[Operation]) = match resource_type {
         ResourceType::Topic => (&[Write, Describe, Create], &[Read, Describe]),
@@ -259,7 +259,7 @@ pub(super) fn client_operations(resource_type: ResourceType, produces: bool, con
     of_producer.iter().filter(|_| produces).chain(of_consumer.iter().filter(|_| consumes)).copied().collect()
 }
 
-/// Prints ACLs as a list in JSON, or as a table in which those that differ only in their operation share a row.
+/// Prints ACLs as a JSON list, or as a table in which ACLs that differ only in their operation share a row.
 pub(super) fn print_acls(acls: &[Acl], as_json: bool) {
     if as_json {
         return print_json(&Vec::from_iter(acls.iter().map(AclRecord::from)));

@@ -195,7 +195,7 @@ impl StepProgress<'_> {
     }
 }
 
-/// Parses the name of one of these kinds.
+/// Returns a parser that accepts the name of one of the `allowed` kinds.
 pub(super) fn kinds(allowed: &'static [ManagedKind]) -> impl TypedValueParser<Value = ManagedKind> {
     let names = PossibleValuesParser::new(allowed.iter().map(|kind| kind.name()));
     names.try_map(move |name| allowed.iter().copied().find(|kind| kind.name() == name).ok_or("unknown kind"))

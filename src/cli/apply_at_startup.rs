@@ -21,7 +21,7 @@ use ottla_server::Server;
 use ottla_tools::seed::{ApplyMode, ApplyOptions, ApplyPlan, ApplyTarget, PlanSummary, Seed};
 
 const CLIENT_ID: &str = "ottla-apply";
-/// The other brokers, or the schema registry, may still be starting.
+/// The retry policy for applying the files. The other brokers, or the schema registry, may still be starting.
 const ATTEMPTS: RetryPolicy = RetryPolicy {
     backoff_min: Duration::from_millis(500),
     backoff_max: Duration::from_secs(15),
@@ -29,7 +29,7 @@ const ATTEMPTS: RetryPolicy = RetryPolicy {
     ..RetryPolicy::DEFAULT
 };
 
-/// Never returns, so that the broker keeps running beside it. A node that is only a controller applies nothing.
+/// Applies `directory`, and never returns, so that the broker keeps running. A controller-only node applies nothing.
 pub(super) async fn apply_at_startup(server: &Server, directory: Option<&Path>) -> Infallible {
     if let Some(directory) = directory
         && let Some(client) =
@@ -44,7 +44,7 @@ pub(super) async fn apply_at_startup(server: &Server, directory: Option<&Path>) 
     pending().await
 }
 
-/// Returns the number of changes.
+/// Applies `directory` with retries, and returns the number of changes.
 async fn apply(client: &KafkaClient, directory: &Path) -> Result<usize, String> {
     let seed = Seed::read(directory, read_text)?;
     seed.warnings.iter().for_each(|warning| log_warning(warning));
@@ -68,7 +68,7 @@ async fn apply(client: &KafkaClient, directory: &Path) -> Result<usize, String> 
     }
 }
 
-/// Changes nothing if the plan has a conflict.
+/// Makes one attempt to plan and apply the changes. Changes nothing if the plan has a conflict.
 async fn attempt(
     client: &KafkaClient,
     seed: &Seed,

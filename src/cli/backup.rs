@@ -16,7 +16,7 @@ use ottla_metadata::state_table::RecoveryPath;
 use ottla_server::{AdminCommand, AdminResponse, RetractBackup, SOCKET};
 use ottla_storage::backups::{self, Manifest};
 
-/// What is said of a backup that the broker has made and this command cannot find.
+/// The error message for a backup that the broker has created but that this command cannot find.
 const ELSEWHERE: &str = "backup not found: the broker wrote the backup to a directory that this command cannot see. \
     The broker may be running in a container, or under systemd with a private /tmp and /var/tmp (deleted when the \
     service stops). Choose a directory that the broker and this command share";
@@ -66,14 +66,14 @@ impl Backup {
             Err(failure) => return refuse(&format!("{}: {failure}", self.destination.display()), 2),
         };
         let was_backup = ottla_offline::is_backup(&destination);
-        let order = AdminCommand::Backup { destination: destination.clone(), own_copies: self.copy };
+        let command = AdminCommand::Backup { destination: destination.clone(), own_copies: self.copy };
         let (stream, socket) = match connect(directories) {
             Ok(connected) => connected,
             Err(why) => return refuse(&why, 2),
         };
         let was_unused = backups::is_unused(&destination);
         let measure = || (ottla_offline::stored_bytes(&[&destination]), ottla_offline::stored_bytes(directories));
-        match with_progress("backup", measure, || ask(stream, &socket, &order)) {
+        match with_progress("backup", measure, || send(stream, &socket, &command)) {
             Err(why) => {
                 // A broker that was killed could not delete its partial backup. A failure here is ignored, because the
                 // error below matters more.
@@ -89,7 +89,7 @@ impl Backup {
                 // A failure here is ignored: the error below matters more, and a broker of an earlier version rejects
                 // the request.
                 let request = RetractBackup { missing_backup: destination.clone() };
-                let _ = connect(directories).and_then(|(stream, socket)| ask(stream, &socket, &request));
+                let _ = connect(directories).and_then(|(stream, socket)| send(stream, &socket, &request));
                 refuse(&format!("{}: {ELSEWHERE}", destination.display()), 1)
             }
             Ok(AdminResponse::Done { files, bytes }) => {
@@ -103,7 +103,7 @@ impl Backup {
     }
 }
 
-/// The broker listens in the first data directory that it could open.
+/// Connects to the broker's admin socket, which is in the first data directory that the broker could open.
 fn connect(directories: &[String]) -> Result<(impl Read + Write + Send, PathBuf), String> {
     let mut failures = Vec::new();
     let connected = directories.iter().map(|directory| Path::new(directory).join(SOCKET)).find_map(|socket| {
@@ -114,9 +114,9 @@ fn connect(directories: &[String]) -> Result<(impl Read + Write + Send, PathBuf)
     connected.ok_or_else(|| format!("cannot connect to a broker at {}", failures.join(", ")))
 }
 
-fn ask(mut stream: impl Read + Write, socket: &Path, order: &impl Serialize) -> Result<AdminResponse, String> {
+fn send(mut stream: impl Read + Write, socket: &Path, request: &impl Serialize) -> Result<AdminResponse, String> {
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", socket.display());
-    let mut line = serde_json::to_string(order).map_err(|e| failed(&e))?;
+    let mut line = serde_json::to_string(request).map_err(|e| failed(&e))?;
     line.push('\n');
     stream.write_all(line.as_bytes()).map_err(|e| failed(&e))?;
     let mut response = String::new();

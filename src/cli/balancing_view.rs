@@ -23,9 +23,9 @@ use ottla_base::phrases::{byte_size, counted, grouped, printable};
 use ottla_client::KafkaClient;
 use ottla_tools::balancing::{self, words};
 
-/// The planned moves that are printed without `--all-moves`.
+/// The number of planned moves that are printed without `--all-moves`.
 const MOVES_SHOWN: usize = 10;
-/// After so long a broker that hangs is left for the next.
+/// How long to wait for an unresponsive broker before trying the next one.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 // Not a doc comment, because clap would use it as the command's help text.
@@ -61,7 +61,7 @@ struct TimedReport<'a> {
 }
 
 impl BalancingArgs {
-    /// A client that outlasts its bootstrap broker.
+    /// Connects a client that fails over to other brokers if its bootstrap broker becomes unavailable.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         Ok(self.client.connect(env).await?.with_request_timeout(REQUEST_TIMEOUT).rotating().await?)
     }
@@ -70,14 +70,15 @@ impl BalancingArgs {
         if self.all_moves || self.json { MOVES_NAMED_MAX } else { MOVES_SHOWN }
     }
 
-    /// Prints a sentence, and adds its full stop.
+    /// Prints a sentence, and appends a period.
     pub(super) fn say(&self, sentence: impl AsRef<str>) {
         let line = format!("{}.", printable(sentence.as_ref()));
         if self.json { print_error(&line) } else { print_line(line) }
     }
 
-    /// Prints a plan with its time at `--throttle`. As JSON, one that `is_followed` gives way to the last state. The
-    /// tables leave out the obstacles `in_error`, which the error of the command names.
+    /// Prints a plan, with its estimated duration at the `--throttle` rate. With `--json`, nothing is printed if
+    /// `is_followed`, because the final state is printed instead. The tables omit the obstacles in `in_error`, which
+    /// the command's error message lists.
     pub(super) fn print_plan(&self, plan: &BalancingReport, is_followed: bool, in_error: &[Obstacle]) {
         let throttle_bytes_per_second = self.throttle.unwrap_or(plan.throttle_bytes_per_second);
         let plan = &BalancingReport { throttle_bytes_per_second, ..plan.clone() };
@@ -104,7 +105,7 @@ impl BalancingArgs {
     }
 }
 
-/// Shows the progress under the name of the `command`, and returns the first report for which `is_over` holds.
+/// Shows progress, labeled with `command`, and returns the first report for which `is_over` returns true.
 pub(super) async fn wait_until(
     command: &'static str,
     client: &KafkaClient,
@@ -125,7 +126,7 @@ pub(super) async fn wait_until(
     Ok(last.await?)
 }
 
-/// Runs `work` until SIGINT or SIGTERM, after which it prints `parting` and gives the exit code of shells for them.
+/// Runs `work`. If SIGINT or SIGTERM arrives first, prints `parting` and returns the shell's exit code for that signal.
 pub(super) async fn unless_interrupted(
     signals: &Signals,
     parting: &str,
@@ -139,7 +140,7 @@ pub(super) async fn unless_interrupted(
     Ok(refuse(parting, 128 + signal as u8))
 }
 
-/// Each obstacle on a new line, for an error.
+/// Formats the obstacles for an error message, each on a new line.
 pub(super) fn reasons(obstacles: &[Obstacle]) -> String {
     String::from_iter(obstacles.iter().map(|obstacle| format!("\n  {}.", words::obstacle(obstacle))))
 }
@@ -194,7 +195,7 @@ fn move_row(moved: &PartitionMove, state: String) -> Vec<String> {
     vec![moved.topic.clone(), moved.partition.to_string(), from, to, size, state]
 }
 
-/// Fails a dry run whose real run the feature gate would reject.
+/// Fails a dry run if the feature gate would reject the real run.
 pub(super) fn check_gate(plan: &BalancingReport) -> Result<(), String> {
     plan.resting.clone().filter(|_| plan.is_gated).map_or(Ok(()), Err)
 }

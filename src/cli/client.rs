@@ -28,9 +28,9 @@ use ottla_tools::kafka_tools::Entry;
 const LOCAL_BROKER: &str = "localhost:9092";
 const CLIENT_ID: &str = "ottla-cli";
 
-/// How long Ottla's own commands wait for a broker that does not answer yet.
+/// How long Ottla's own commands wait for a broker that is not responding yet.
 const SHORT_WAIT: Duration = Duration::from_secs(3);
-/// How long Kafka's tools wait for it (`default.api.timeout.ms`).
+/// How long Kafka's tools wait for a broker (`default.api.timeout.ms`).
 pub(super) const KAFKAS_WAIT: Duration = Duration::from_secs(60);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,21 +61,22 @@ pub(super) struct ClientArgs {
 /// Kafka's client properties, from a file and from the command line.
 pub(super) struct ClientProperties {
     file: Option<PathBuf>,
-    /// The text of the file, and after it the properties of the command line.
+    /// The text of the file, followed by the properties from the command line.
     text: String,
     values: BTreeMap<String, String>,
-    /// The line of each property. Empty for the `kafka-*` commands, whose properties need not come from a file.
+    /// The line number of each property. Empty for the `kafka-*` commands, whose properties need not come from a file.
     lines: BTreeMap<String, usize>,
 }
 
 impl ClientArgs {
-    /// Those of the file that the flags name, or else of the profile of the environment.
+    /// Returns the properties from the file that the flags select, or else from the profile that the environment
+    /// selects.
     pub(super) fn properties(&self) -> Result<&ClientProperties, String> {
         self.properties.get_or_init(|| self.read_properties()).as_ref().map_err(String::clone)
     }
 
-    /// Takes `file` as the client properties file if it names a cluster, or a registry that `may_suffice`, and no flag
-    /// names another file.
+    /// Uses `file` as the client properties file if it specifies a cluster and no flag selects another file. With
+    /// `may_suffice`, specifying a schema registry is enough. Returns true if the file is used.
     pub(super) fn adopt(&self, file: &Path, may_suffice: bool) -> bool {
         let is_free = self.command_config.is_none() && self.profile.is_none();
         let read = is_free.then(|| ClientProperties::read(Some(file), &[]).ok()).flatten();
@@ -83,26 +84,26 @@ impl ClientArgs {
             .is_some_and(|properties| self.properties.set(properties.with_librdkafka_keys()).is_ok())
     }
 
-    /// A client of the cluster. Fails within seconds if no broker answers.
+    /// Connects to the cluster. Fails within seconds if no broker responds.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         let properties = self.properties()?;
         let client = properties.connect(env, &self.bootstrap_server, SHORT_WAIT).await?;
         Ok(properties.watched(client, properties.client_id()))
     }
 
-    /// A client with a fixed client ID, which connects at its first request. Must run inside a runtime.
+    /// Returns a client with a fixed client ID, which connects on its first request. Must be called inside a runtime.
     pub(super) fn client_as(&self, env: &Env, client_id: &str) -> Result<KafkaClient, String> {
         let (connector, bootstrap) = self.read(env)?;
         Ok(self.properties()?.watched(KafkaClient::new(connector, bootstrap, client_id), client_id))
     }
 
-    /// What opens connections, and the addresses to begin with. Must run inside a runtime.
+    /// Returns the connector and the bootstrap addresses. Must be called inside a runtime.
     pub(super) fn read(&self, env: &Env) -> Result<(Connector, Vec<Address>), String> {
         let properties = self.properties()?;
         Ok((properties.connector(env)?, properties.bootstrap(&self.bootstrap_server)?))
     }
 
-    /// `the cluster at localhost:9092`, for the question before a change.
+    /// Describes the cluster for a confirmation prompt, for example `the cluster at localhost:9092`.
     pub(super) fn cluster_name(&self) -> String {
         let bootstrap = self.properties().and_then(|properties| properties.bootstrap(&self.bootstrap_server));
         let addresses: Vec<String> = bootstrap.unwrap_or_default().iter().map(Address::to_string).collect();
@@ -137,7 +138,7 @@ impl ClientProperties {
         Ok(properties)
     }
 
-    /// Adds the Java properties that those of librdkafka stand for.
+    /// Adds the Java equivalents of any librdkafka properties.
     fn with_librdkafka_keys(mut self) -> Result<ClientProperties, String> {
         let read = |path: &str| read_text(Path::new(path));
         let translated = parse_properties(&self.text)
@@ -164,7 +165,7 @@ impl ClientProperties {
             .map_err(|why| self.blame(&why))
     }
 
-    /// What opens connections. Must run inside a runtime.
+    /// Returns a connector with the security settings of these properties. Must be called inside a runtime.
     pub(super) fn connector(&self, env: &Env) -> Result<Connector, String> {
         if self.values.is_empty() {
             return Ok(Connector::plaintext(env));
@@ -181,7 +182,8 @@ impl ClientProperties {
         settings.and_then(connector).map_err(|why| self.blame(&why))
     }
 
-    /// The addresses of the flag, or else those of `bootstrap.servers`, or else the broker on this machine. Not empty.
+    /// Returns the bootstrap addresses from the flag, or else from `bootstrap.servers`, or else the local broker's
+    /// address. The result is never empty.
     pub(super) fn bootstrap(&self, of_flag: &[String]) -> Result<Vec<Address>, String> {
         if !of_flag.is_empty() {
             return addresses(&of_flag.join(",")).map_err(|why| format!("--bootstrap-server {why}"));
@@ -234,7 +236,8 @@ impl ClientProperties {
         (!name.contains('$')).then(|| format!("User:{name}"))
     }
 
-    /// Puts the name of the file before an error. If the error begins with a property, also names its line.
+    /// Prefixes an error message with the file name. If the message begins with a property name, also adds its line
+    /// number.
     pub(super) fn blame(&self, why: &str) -> String {
         let line = why.split([':', '=']).next().and_then(|key| self.lines.get(key));
         let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
@@ -244,14 +247,14 @@ impl ClientProperties {
     }
 }
 
-/// The user name and password for PLAIN or SCRAM. A delegation token is neither.
+/// Returns the user name and password for PLAIN or SCRAM, or `None` for a delegation token.
 pub(super) fn sasl_credentials(values: &BTreeMap<String, String>) -> Option<(String, String)> {
     let login = jaas::entry(values.get("sasl.jaas.config")?).ok().filter(|it| it.option("tokenauth").is_none())?;
     Some((login.option("username")?.to_owned(), login.option("password")?.to_owned()))
 }
 
-/// A client for a command with the flags of one of Kafka's tools, and all its properties. `properties` win over `file`.
-/// Like those tools it knows no profiles, and waits up to a minute for a broker.
+/// Connects a client for a command that imitates a Kafka tool, and also returns all of its properties. `properties`
+/// take precedence over `file`. Like Kafka's tools, it ignores profiles and waits up to a minute for a broker.
 pub(super) async fn connect_with(
     env: &Env,
     bootstrap: Option<&str>,
@@ -263,7 +266,7 @@ pub(super) async fn connect_with(
     Ok((client, properties.values))
 }
 
-/// As [`connect_with`], for `--bootstrap-controller`. Returns what [`Entry::controller`] returns.
+/// Like [`connect_with`], but for `--bootstrap-controller`. Returns the result of [`Entry::controller`].
 pub(super) async fn connect_to_controller(
     env: &Env,
     bootstrap: &str,
@@ -275,8 +278,8 @@ pub(super) async fn connect_to_controller(
     Entry::find(&connector, &bootstrap, KAFKAS_WAIT).await?.controller(&connector, id).await
 }
 
-/// As [`connect_with`], for one of Ottla's own commands that connects to two clusters. Without `bootstrap`, the file
-/// must name the brokers.
+/// Like [`connect_with`], but for one of Ottla's own commands that connects to two clusters. Without `bootstrap`, the
+/// file must set `bootstrap.servers`.
 pub(super) async fn connect_to(
     env: &Env,
     bootstrap: Option<&str>,
@@ -290,7 +293,7 @@ pub(super) async fn connect_to(
     Ok((client, properties.values))
 }
 
-/// Runs a command to its end, on one thread. An error is printed, and makes the exit code 1.
+/// Runs a command to completion on one thread. If it fails, prints the error and returns exit code 1.
 pub(super) fn run_command(command: impl AsyncFnOnce(Env) -> Result<(), String>) -> ExitCode {
     run_client(async |env| match Box::pin(command(env)).await {
         Ok(()) => ExitCode::SUCCESS,
@@ -298,7 +301,7 @@ pub(super) fn run_command(command: impl AsyncFnOnce(Env) -> Result<(), String>) 
     })
 }
 
-/// Runs a command on a stack that is large enough for any schema. Only the part in use takes memory.
+/// Runs a command on a stack that is large enough for any schema. Only the used part of the stack consumes memory.
 pub(super) fn with_schema_stack(command: impl FnOnce() -> ExitCode + Send) -> ExitCode {
     std::thread::scope(|scope| {
         match std::thread::Builder::new().stack_size(ottla_schemas::STACK_BYTES).spawn_scoped(scope, command) {
@@ -308,7 +311,7 @@ pub(super) fn with_schema_stack(command: impl FnOnce() -> ExitCode + Send) -> Ex
     })
 }
 
-/// Runs a client to its end, on one thread.
+/// Runs a client to completion on one thread.
 pub(super) fn run_client(client: impl AsyncFnOnce(Env) -> ExitCode) -> ExitCode {
     block_on(Box::pin(client(Env::real())))
 }
@@ -330,7 +333,7 @@ fn outside_runtime<T: Send>(load: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(load).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Why an address that accepts connections does not return metadata.
+/// Explains why an address that accepts connections does not return metadata.
 fn probe_failure(error: ClientError) -> String {
     if let ClientError::NoCommonVersion { broker, served: None, .. } = &error {
         return format!("{} is a controller listener. Specify the address of a broker listener", broker.address);
@@ -344,7 +347,7 @@ fn probe_failure(error: ClientError) -> String {
     }
 }
 
-/// The addresses of a list with commas, of which there is at least one.
+/// Parses a comma-separated list of at least one address.
 fn addresses(list: &str) -> Result<Vec<Address>, String> {
     let address = |text: &str| {
         let (host, port) = text.rsplit_once(':').unwrap_or_default();
@@ -357,7 +360,7 @@ fn addresses(list: &str) -> Result<Vec<Address>, String> {
     list.trim().trim_end_matches(',').split(',').map(str::trim).map(address).collect()
 }
 
-/// A key or a value as it is written in a file of properties.
+/// Escapes a key or a value for a properties file.
 fn escaped(text: &str) -> String {
     let written = |c: char| match c {
         '\\' | '=' | ':' | '#' | '!' | '\0'..=' ' => format!("\\u{:04x}", u32::from(c)),

@@ -12,7 +12,7 @@ use super::{print_error, print_line};
 use ottla_admin::clients::{ClientsRequest, ConnectedClient};
 use ottla_base::phrases::time_span;
 
-/// Names in one cell of the table.
+/// The maximum number of names that are shown in one table cell.
 const NAMES_SHOWN: usize = 3;
 
 const EXAMPLES: &str = "\

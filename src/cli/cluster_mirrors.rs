@@ -210,7 +210,7 @@ enum MirrorVerb {
 }
 
 impl MirrorActionArgs {
-    /// Sets the flag that the verb stands for.
+    /// Sets the action flag that corresponds to the verb.
     fn apply_verb(&mut self) {
         let Some(verb) = self.verb else { return };
         *match verb {
@@ -245,14 +245,15 @@ impl ClusterMirrorsArgs {
         };
         run_stream(async |env| {
             let client = self.client.connect(&env).await?.rotating().await?;
-            self.act(&client, (&choice, source), signals).await
+            self.act(&client, &choice, source, signals).await
         })
     }
 
     async fn act(
         &self,
         client: &KafkaClient,
-        (choice, source): (&MirrorTopicChoice, MirrorSource),
+        choice: &MirrorTopicChoice,
+        source: MirrorSource,
         signals: &Signals,
     ) -> Result<ExitCode, String> {
         let name = self.mirror.as_deref();
@@ -264,6 +265,7 @@ impl ClusterMirrorsArgs {
             (false, true) => MirrorDetail::Partitions,
             (false, false) => MirrorDetail::Topics,
         };
+        let selection = mirror_view::MirrorSelection { name, choice };
         let done = match self.action {
             MirrorActionArgs { stop: true, .. } => {
                 return Box::pin(command.stop(self.force, self.timeout.unwrap_or(STOP_TIMEOUT), signals)).await;
@@ -278,13 +280,14 @@ impl ClusterMirrorsArgs {
             MirrorActionArgs { resume: true, .. } => command.resume().await,
             MirrorActionArgs { recover: true, .. } => command.recover().await,
             MirrorActionArgs { delete: true, .. } => command.delete().await,
-            MirrorActionArgs { list: true, .. } => mirror_view::list(client, (name, choice), json).await,
-            _ => mirror_view::describe(client, (name, choice), detail, json).await,
+            MirrorActionArgs { list: true, .. } => mirror_view::list(client, selection, json).await,
+            _ => mirror_view::describe(client, selection, detail, json).await,
         };
         done.map(|()| ExitCode::SUCCESS)
     }
 
-    /// Clap's `requires` does not hold where the required flag conflicts with one that is given.
+    /// Validates the flag combinations. Clap does not enforce `requires` if the required flag conflicts with a given
+    /// one.
     fn check_flags(&self) -> Result<(), String> {
         let MirrorActionArgs { create, alter, start, stop, failback, delete, list, describe, .. } = self.action;
         let defines = create || alter;
@@ -312,14 +315,15 @@ impl ClusterMirrorsArgs {
     }
 }
 
-/// True for a key that a file has because it also serves producers, consumers or a schema registry's clients.
+/// Returns true for a property that applies only to producers, consumers or schema registry clients that share the
+/// file.
 fn is_for_other_clients(key: &str) -> bool {
     let begins = |starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
     let is_used = begins(&["bootstrap.", "client.id", "fetch.", "request.", "sasl.", "security.", "ssl."]);
     (is_taken(key) || begins(&["schema.registry.", "basic.auth."])) && !is_used
 }
 
-/// The settings with their placeholders resolved, and the files that a connection with them reads.
+/// Reads the source cluster's settings, with placeholders resolved, and the files that are needed to connect with them.
 fn read_source(file: &Path) -> Result<MirrorSource, String> {
     let blame = |why: String| format!("{}: {why}", file.display());
     let mut settings = ClientSettings::resolved(&read_text(file)?, &environment(), MACHINE).map_err(blame)?;

@@ -130,7 +130,8 @@ impl ClientCommand {
     }
 }
 
-/// Runs the command that the command line begins with, or prints its help; `None` if it is not in this table.
+/// Runs the command named at the start of the command line, or prints its help. Returns `None` if the command is not in
+/// this table.
 pub(super) fn run_named(words: &[OsString]) -> Option<ExitCode> {
     let name = words.iter().skip(1).take(2).find(|word| *word != "help")?.to_str()?;
     let tree = with_synonyms(ClientCommand::command());

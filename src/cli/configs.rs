@@ -328,7 +328,7 @@ impl ConfigOwnerArgs {
     }
 }
 
-/// All settings of a resource. A broker that is not running is an error at once, and is not waited for.
+/// Returns all settings of a resource. Fails immediately, instead of waiting, if the broker is not running.
 pub(super) async fn configs_of(client: &KafkaClient, of: &ConfigResource) -> Result<Vec<ConfigDescription>, String> {
     if let ConfigResource::Broker(id) | ConfigResource::BrokerLoggers(id) = of
         && !client.describe_cluster().await?.brokers.iter().any(|broker| broker.id == *id)
@@ -338,7 +338,7 @@ pub(super) async fn configs_of(client: &KafkaClient, of: &ConfigResource) -> Res
     client.describe_configs(of).await?.ok_or_else(|| format!("{of} does not exist"))
 }
 
-/// A change with its value as a number, if the owner can have such a quota.
+/// Parses a change into a quota name and a numeric value. Fails if the quota is not valid for the owner.
 pub(super) fn quota_change<'a>(of: &QuotaOwner, change: &'a ConfigChange) -> Result<(&'a str, Option<f64>), String> {
     let ConfigChange { name, value } = change;
     if !of.keys().contains(&name.as_str()) {

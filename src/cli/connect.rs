@@ -223,7 +223,7 @@ fn lag_text(lag: Option<i64>) -> String {
     lag.map_or_else(|| "-".into(), grouped)
 }
 
-/// A command about one connector that is safe to paste.
+/// Formats a command line for one connector, quoted so that it is safe to paste into a shell.
 fn command_line(connect: &ConnectClient, verb: &str, cluster: &str, name: &str) -> String {
     let cluster =
         if connect.clusters.len() > 1 { format!(" --cluster={}", shell_word(cluster)) } else { String::new() };

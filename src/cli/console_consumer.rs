@@ -22,7 +22,7 @@ use ottla_tools::records::{
     created_topic, kafka_layout,
 };
 
-/// The default formatter, by its names since Kafka 3.8 and before.
+/// The class names of the default formatter: since Kafka 3.8, and in earlier versions.
 const FORMATTERS: [&str; 2] =
     ["org.apache.kafka.tools.consumer.DefaultMessageFormatter", "kafka.tools.DefaultMessageFormatter"];
 const FIXED: [(&str, &str); 3] =
@@ -126,7 +126,7 @@ pub(super) struct ConsoleConsumerArgs {
     consumer_property: Vec<(String, String)>,
 }
 
-/// What the flags and the client properties say together.
+/// The effective options, combined from the flags and the client properties.
 struct ConsoleChoices {
     group: Option<String>,
     reset: ResetPolicy,
@@ -136,7 +136,7 @@ struct ConsoleChoices {
 }
 
 impl ConsoleConsumerArgs {
-    /// With `has_schemas`, this is one of Confluent's tools.
+    /// Runs the consumer. With `has_schemas`, it behaves like one of Confluent's schema-aware console consumers.
     pub(super) fn run(&self, signals: &Signals, has_schemas: bool) -> ExitCode {
         for (is_given, old, new) in [
             (!self.consumer_property.is_empty(), "consumer-property", "command-property"),
@@ -256,7 +256,8 @@ impl ConsoleConsumerArgs {
         Ok(())
     }
 
-    /// Where a consumer without a group begins. As in Kafka, `reset` holds for an offset that is out of range.
+    /// Returns the start position for a consumer without a group. As in Kafka, `reset` applies if the offset is out of
+    /// range.
     async fn start(&self, client: &KafkaClient, reset: ResetPolicy) -> Result<LogPosition, String> {
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
             let default = if self.from_beginning { LogPosition::Start } else { LogPosition::End };

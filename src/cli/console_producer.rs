@@ -98,7 +98,7 @@ pub(super) struct ConsoleProducerArgs {
 struct PromptedInput;
 
 impl ConsoleProducerArgs {
-    /// With a `schema_type`, this is Confluent's tool for that format.
+    /// Runs the producer. With a `schema_type`, it behaves like Confluent's console producer for that format.
     pub(super) fn run(&self, signals: &Signals, schema_type: Option<SchemaType>) -> ExitCode {
         for (is_given, old, new) in [
             (!self.producer_property.is_empty(), "producer-property", "command-property"),

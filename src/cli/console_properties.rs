@@ -8,7 +8,8 @@ use std::path::Path;
 use super::read_text;
 use ottla_config::parse_properties;
 
-/// The beginnings of the client properties that are used, or that only tune how Java's clients wait and buffer.
+/// The prefixes of the accepted client properties: those that are used, and those that only tune the timeouts and
+/// buffers of Java clients.
 const TAKEN: [&str; 37] = [
     "acks",
     "allow.auto.create.topics",
@@ -49,31 +50,32 @@ const TAKEN: [&str; 37] = [
     "value.",
 ];
 
-/// A key and its value, which is empty if there is no `=`.
+/// Parses `KEY=VALUE`. The value is empty if there is no `=`.
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// The properties of a file, and over them those of the command line.
+/// Returns the properties from a file, overridden by those from the command line.
 pub(super) fn merged(file: Option<&Path>, pairs: &[(String, String)]) -> Result<BTreeMap<String, String>, String> {
     let read = |path: &Path| parse_properties(&read_text(path)?).map_err(|why| format!("{}: {why}", path.display()));
     let of_file = file.map(read).transpose()?.into_iter().flatten().map(|(key, entry)| (key, entry.value));
     Ok(of_file.chain(pairs.iter().cloned()).collect())
 }
 
-/// True for a property that the files of ordinary clients have.
+/// Returns true for a property that is common in ordinary client properties files.
 pub(super) fn is_taken(key: &str) -> bool {
     TAKEN.iter().any(|taken| key.starts_with(taken))
 }
 
-/// Refuses a client property of the command line that is not known. A file may serve other programs too.
+/// Rejects unknown client properties on the command line. Files are not checked, because other programs may share them.
 pub(super) fn check_given(pairs: &[(String, String)]) -> Result<(), String> {
     let unknown = pairs.iter().find(|(key, _)| !is_taken(key));
     unknown.map_or(Ok(()), |(key, _)| Err(format!("the client property {key} is not supported")))
 }
 
-/// Refuses properties that change what a tool does, wherever they are set, unless they have the value that holds here.
+/// Rejects properties that would change a tool's behavior, wherever they are set, unless they have the value in
+/// `fixed`.
 pub(super) fn check_fixed(properties: &BTreeMap<String, String>, fixed: &[(&str, &str)]) -> Result<(), String> {
     for (key, holding) in fixed {
         if let Some(value) = properties.get(*key).filter(|value| !value.trim().eq_ignore_ascii_case(holding)) {

@@ -20,11 +20,12 @@ use ottla_tools::remote_registry::{DraftReference, SchemaDraft};
 
 const STRING_SERIALIZER: &str = "org.apache.kafka.common.serialization.StringSerializer";
 
-/// The properties of a line reader or a formatter. Those about schemas are taken out, and Kafka's own remain.
+/// The properties of a line reader or a formatter. Schema properties are removed as they are read, leaving Kafka's own.
 pub(super) struct SchemaProperties<'a>(pub &'a mut BTreeMap<String, String>);
 
 impl SchemaProperties<'_> {
-    /// The view of a consumer, and what separates a schema ID from its key or value if IDs are printed.
+    /// Returns the consumer's record view and, if schema IDs are printed, the separator between an ID and its key or
+    /// value.
     pub(super) fn view(&mut self, env: &Env) -> Result<(RecordView, Option<String>), String> {
         let mut view = RecordView::new(env, self.schemas(env)?, |_| ());
         if take_switch(self.0, "preserve.json.field.name", false) {
@@ -44,7 +45,7 @@ impl SchemaProperties<'_> {
         Ok((view, take_switch(self.0, "print.schema.ids", false).then_some(separator)))
     }
 
-    /// The encoder of a producer. It registers the schemas, unless the properties say otherwise.
+    /// Returns the producer's record encoder. Registers the schemas, unless the properties disable that.
     pub(super) async fn encoder(
         &mut self,
         env: &Env,
@@ -114,7 +115,8 @@ impl SchemaProperties<'_> {
         Ok(encoder)
     }
 
-    /// Ignoring these properties would register the schema in another subject, or without its rules.
+    /// Rejects properties that, if ignored, would cause the schema to be registered in another subject or without its
+    /// rules.
     fn reject_unsupported(&mut self, part: &str) -> Result<(), String> {
         let key = format!("{part}.subject.name.strategy");
         if let Some(class) = self.0.remove(&key).filter(|class| !class.trim().ends_with(".TopicNameStrategy")) {

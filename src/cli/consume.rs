@@ -329,7 +329,7 @@ impl RecordOutputArgs {
     }
 }
 
-/// Only validates, because a relative time needs the clock.
+/// Validates a condition and returns its text. It is parsed later, because a relative time needs the clock.
 fn condition(text: &str) -> Result<String, String> {
     RecordCondition::parse(text, 0).map(|_| text.to_owned())
 }
@@ -339,7 +339,7 @@ fn column(text: &str) -> Result<String, &'static str> {
     field_path(name).map(|_| name.to_owned()).ok_or("expected a field such as customer.name, or a JSON pointer")
 }
 
-/// What one of the [`ISOLATION_LEVELS`] sees.
+/// Returns which records are visible at `level`, which is one of the [`ISOLATION_LEVELS`].
 pub(super) fn visible(level: &str) -> Visible {
     if level == ISOLATION_LEVELS[0] { Visible::Committed } else { Visible::Everything }
 }
@@ -351,7 +351,7 @@ pub(super) fn span(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration with a unit, such as 500ms or 10s")
 }
 
-/// A number without a unit is seconds.
+/// Parses a duration, which may be zero. A number without a unit is in seconds.
 pub(super) fn span_or_zero(text: &str) -> Result<Duration, &'static str> {
     let of_units = || Some(Duration::from_millis(parse_span_ms(text)?.unsigned_abs()));
     let span = text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into())).or_else(of_units);

@@ -19,7 +19,7 @@ thread_local! {
     static REQUIRED: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
-/// A client, and who it is as far as its properties tell.
+/// A client, and its identity as far as it can be determined from its properties.
 pub(super) struct WatchedClient {
     pub client: KafkaClient,
     pub client_id: String,
@@ -30,13 +30,13 @@ pub(super) fn watch(client: WatchedClient) {
     WATCHED.with_borrow_mut(|watched| watched.push(client));
 }
 
-/// Names the permission on a topic that an administrative command requires. If its first Metadata request is denied,
-/// the broker would otherwise suggest the ACLs of a producer or a consumer.
+/// Records the topic permission that an administrative command requires. Otherwise, if the command's first Metadata
+/// request is denied, the broker would suggest producer or consumer ACLs.
 pub(super) fn require(permission: &'static str) {
     REQUIRED.set(Some(permission));
 }
 
-/// Releases the watched clients. If the command has failed, first explains the last request that was denied to each.
+/// Releases the watched clients. If the command has failed, first explains each client's last denied request.
 pub(super) async fn finish(has_failed: bool) {
     for watched in WATCHED.take().into_iter().filter(|_| has_failed) {
         let Some(denial) = take_denial(&watched.client) else { continue };
@@ -79,7 +79,7 @@ impl WatchedClient {
     }
 }
 
-/// The commands that would allow a request, indented below their purposes.
+/// Formats the commands that would allow a request, each indented below its purpose.
 pub(super) fn remedy_lines(row: &RefusedRequest) -> Vec<String> {
     let mut lines = Vec::new();
     for remedy in &row.remedies {

@@ -203,7 +203,7 @@ fn broker_addresses(addresses: &DevAddresses) -> Vec<Address> {
     sockets.map(|socket| Address { host: socket.ip().to_string(), port: socket.port() }).collect()
 }
 
-/// What to look at in the demo shop.
+/// Returns the text that suggests what to look at in the demo shop.
 fn tour(addresses: &DevAddresses) -> String {
     let console = &addresses.console_url;
     let broker = addresses.nodes.first().map_or("", |node| &node.address);
@@ -226,7 +226,7 @@ Or, in another terminal:
     )
 }
 
-/// A host name or an IP address, without the brackets of IPv6.
+/// Parses a host name or an IP address, and removes the brackets from an IPv6 address.
 fn advertised_host(text: &str) -> Result<String, &'static str> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     let is_name = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
@@ -239,7 +239,7 @@ fn advertised_host(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Handles the signals from now on. The future is ready at the first of them, or when the watched process has ended.
+/// Installs the signal handlers. The returned future completes on the first signal, or when the watched process exits.
 fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Future<Output = ()>> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
@@ -260,7 +260,8 @@ fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Futur
     })
 }
 
-/// A closed pipe is an error here: the test that waited for the addresses has ended, perhaps before it was watched.
+/// Prints the addresses. A closed pipe is an error here: it means that the test that was waiting for the addresses has
+/// exited, possibly before its process was being watched.
 fn print(addresses: &DevAddresses, as_json: bool, is_kept: bool, tour: &str) -> Result<(), String> {
     let text = if as_json {
         tour.lines().for_each(print_error);

@@ -12,7 +12,7 @@ use ottla_client::{Destination, KafkaClient};
 use ottla_tools::balancing::words::{id_list, named, subject};
 use ottla_tools::balancing::{self, BalancingError, BalancingRequests, DrainStanding, Leavers};
 
-/// The flags that need an id.
+/// The flags that require a node ID.
 const REQUEST_FLAGS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "throttle"];
 
 /// Move all replicas and leaders off brokers, and optionally remove the brokers.
@@ -115,7 +115,7 @@ impl DrainArgs {
         }
         if self.shared.dry_run {
             super::balancing_view::check_gate(&plan)?;
-            return self.tell_of_dry_run(&leavers, &obstacles).map(|()| ExitCode::SUCCESS);
+            return self.report_dry_run(&leavers, &obstacles).map(|()| ExitCode::SUCCESS);
         }
         if !brokers.is_empty() {
             self.shared.set_throttle(client).await?;
@@ -146,7 +146,7 @@ impl DrainArgs {
         }
     }
 
-    fn tell_of_dry_run(&self, leavers: &Leavers, obstacles: &[Obstacle]) -> Result<(), String> {
+    fn report_dry_run(&self, leavers: &Leavers, obstacles: &[Obstacle]) -> Result<(), String> {
         if !obstacles.is_empty() {
             return Err(format!(
                 "The drain cannot complete in the cluster's current state. Nothing was changed.{}",
@@ -167,7 +167,7 @@ impl DrainArgs {
         Ok(())
     }
 
-    /// Waits until the brokers are empty, and removes the nodes if asked.
+    /// Waits until the brokers are drained, and then removes the nodes if `--remove` was given.
     async fn finish(&self, client: &KafkaClient, leavers: &Leavers, goes_on: &str) -> Result<(), String> {
         let brokers = &leavers.brokers;
         let interrupted = |why: String| format!("{why}\n{goes_on}");

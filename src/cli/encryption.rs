@@ -126,7 +126,8 @@ impl EncryptionArgs {
         })
     }
 
-    /// A node whose source was not changed reports the job too, with the old key.
+    /// Rotates the root key. A node whose key source was not changed also reports the job as done, but with the old
+    /// key.
     async fn rotate_root(&self, client: &KafkaClient, is_restarted: bool) -> Result<ExitCode, String> {
         let before = client.keys().await?.answers;
         let receipt = self.shared.give(client, JobAction::RotateRoot, "", &[]).await?;
@@ -189,7 +190,7 @@ impl EncryptionArgs {
     }
 }
 
-/// A root key that opens key rings of nodes, or objects in the bucket.
+/// A root key that is needed to decrypt nodes' key rings or objects in the bucket.
 #[derive(Default, Serialize)]
 struct NeededRootKey {
     #[serde(flatten)]
@@ -236,7 +237,7 @@ fn needed_root_keys(responses: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
     needed.into_values().collect()
 }
 
-/// Each topic once, with the logs of all nodes.
+/// Merges the nodes' reports into one entry per topic, summing the log counts.
 fn joined<'a>(nodes: impl Iterator<Item = &'a NodeKeys>) -> Vec<TopicEncryption> {
     let mut topics: BTreeMap<&str, TopicEncryption> = BTreeMap::new();
     for topic in nodes.flat_map(|node| &node.topics) {

@@ -21,7 +21,7 @@ use ottla_client::diagnostics::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
 use ottla_tools::records::{JsonKeys, KeySample, serialized_keys};
 
-/// What it costs to retire the keys of a topic.
+/// The warning about the consequences of retiring a topic's encryption keys.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
     a new key and destroys the old keys. All records of this topic in older backups become unreadable. Create a new \
     backup afterwards.";
@@ -119,9 +119,8 @@ impl EraseArgs {
 
     async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<Receipt, String> {
         let forms = self.with_serialized(client, topic, keys).await?;
-        let given = (&forms[..], keys.len());
         if !self.retire_keys {
-            return self.shared.give_keys(client, JobAction::Erase, topic, given).await;
+            return self.shared.give_keys(client, JobAction::Erase, topic, &forms, keys.len()).await;
         }
         print_error(PRICE_OF_RETIRING);
         let count = counted(keys.len(), "key");
@@ -130,10 +129,10 @@ impl EraseArgs {
             &format!("Erase the records of {count} from {topic} in {cluster}, and destroy its old encryption keys?"),
             self.shared.yes,
         )?;
-        self.shared.give_keys(client, JobAction::EraseAndRetire, topic, given).await
+        self.shared.give_keys(client, JobAction::EraseAndRetire, topic, &forms, keys.len()).await
     }
 
-    /// Waits for an existing job, which counts every serialized form of a key as a key.
+    /// Waits for an existing job. Its receipt counts each serialized form of a key as a separate key.
     async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let mut receipt = self.shared.wait(client, id).await?;
         if let Some(warning) = receipt.warnings.first_mut()
@@ -149,7 +148,7 @@ impl EraseArgs {
         self.shared.report(receipt)
     }
 
-    /// The keys, and the bytes that each version of the topic's key schema gives them.
+    /// Returns the keys, plus their serialized forms under each version of the topic's key schema.
     async fn with_serialized(
         &self,
         client: &KafkaClient,
@@ -166,7 +165,7 @@ impl EraseArgs {
         // A keys file may contain keys that are already serialized.
         let sample = sample.filter(|_| !keys.iter().all(|key| key.starts_with(&[0]))).unwrap_or_default();
         let loader = self.registry.schemas(&self.shared.client, client).await;
-        let found = self.registry.key_schemas(loader, client, (topic, &sample)).await;
+        let found = self.registry.key_schemas(loader, client, topic, &sample).await;
         let versions = match found.map_err(|why| format!("{why}. {USE_HEX}"))? {
             (_, Some(doubt)) => return Err(format!("{doubt}. {USE_HEX}")),
             (versions, None) => versions,
@@ -206,7 +205,7 @@ impl EraseArgs {
         Ok(forms)
     }
 
-    /// Sorted, each once. No error repeats a key, since errors end up in logs.
+    /// Returns the keys, sorted and deduplicated. Error messages never contain a key, because they end up in logs.
     fn read_keys(&self) -> Result<Vec<Vec<u8>>, String> {
         let file = self.keys_file.as_deref().map(read_text).transpose().map_err(|why| format!("--keys-file {why}"))?;
         let file = file.map(|text| text.replace("\r\n", "\n"));
@@ -249,7 +248,7 @@ impl EraseArgs {
     }
 }
 
-/// What an editor or a spreadsheet has added to a line, so that it would match no record.
+/// Describes any characters that an editor or a spreadsheet added to a line and that would keep it from matching a key.
 fn flaw_of(line: &str) -> Option<&'static str> {
     let is_quoted = ['"', '\''].into_iter().any(|quote| line.starts_with(quote) && line.ends_with(quote));
     if line.trim() != line || is_quoted {

@@ -16,7 +16,7 @@ use ottla_peer::web::{WebRequest, send_json};
 use ottla_security::web_access::WebAccess;
 use ottla_tools::quantities::parse_span_ms;
 
-/// Longer than `ottla dev` waits for the effects of a fault, so that its reason arrives.
+/// The request timeout. It is longer than `ottla dev` waits for a fault to take effect, so that its error is received.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Inject faults into an `ottla dev` cluster to test an application.
@@ -150,7 +150,7 @@ impl FaultArgs {
 }
 
 impl FaultVerb {
-    /// The route below `/faults`, and the body of a POST.
+    /// Returns the path under `/faults` and, for a POST request, the body.
     fn request(&self) -> (&'static str, Option<Value>) {
         let (route, body) = match self {
             FaultVerb::Error { requests, error, topic } => {
@@ -185,7 +185,7 @@ fn delay_ms(text: &str) -> Result<u32, &'static str> {
     ms.ok_or("expected milliseconds, or a duration such as 2s")
 }
 
-/// Prints a leader, one fault, or the nodes and all faults.
+/// Prints a response, which contains either a leader, a single fault, or all nodes and faults.
 fn print(response: &Value) {
     if let Some(leader) = response.get("leader") {
         return print_line(format!("Node {leader} is the leader."));

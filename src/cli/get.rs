@@ -162,7 +162,7 @@ impl GetArgs {
         let Some(schemas) = schemas else { return Ok(forms) };
         let advised = |why: String| format!("{why}. To search without schemas, use --raw");
         let sample = KeySample::of_both_ends(client, self.topic(), warn).await.unwrap_or_default();
-        let found = self.registry.key_schemas(Ok(schemas.clone()), client, (self.topic(), &sample)).await;
+        let found = self.registry.key_schemas(Ok(schemas.clone()), client, self.topic(), &sample).await;
         let (versions, doubt) = found.map_err(advised)?;
         doubt.iter().for_each(|doubt| warn(doubt));
         forms.json.add(&versions, self.key());

@@ -14,7 +14,7 @@ const SYNONYMS: [&[&str]; 6] = [
     &["delete", "remove", "rm"],
     &["seek", "reset", "reset-offsets"],
 ];
-/// The options with a value that may precede the command.
+/// The options that take a value and may precede the command.
 const LEADING_OPTIONS: [&str; 4] = ["--profile", "--command-config", "--bootstrap-server", "-B"];
 
 // Selects one topic. Not a doc comment, because clap would use it as the command's help text.
@@ -50,7 +50,7 @@ impl TopicArg {
 }
 
 impl TopicListArgs {
-    /// In the given order, without duplicates.
+    /// Returns the topic names in the given order, without duplicates.
     pub(super) fn names(&self) -> Vec<&str> {
         let mut seen = std::collections::BTreeSet::new();
         let mut names = Vec::from_iter(self.names.iter().chain(&self.topic).map(String::as_str));
@@ -71,7 +71,7 @@ pub(super) fn with_synonyms(root: Command) -> Command {
     })
 }
 
-/// Moves the shared options that precede the command behind the command and its subcommand.
+/// Moves the shared options that precede the command to after the command and its subcommand.
 pub(super) fn with_options_last(mut words: Vec<OsString>, tree: impl FnOnce() -> Command) -> Vec<OsString> {
     let mut end = 1;
     while let Some(word) = words.get(end).and_then(|word| word.to_str()) {

@@ -107,7 +107,7 @@ fn print_rebalance(rebalance: &Rebalance, now_ms: WallMillis) {
     }
 }
 
-/// A share group's problem replaces a favourable trend.
+/// Describes the lag trend and any share group problem. A problem is shown instead of a favorable trend.
 fn diagnosis(lag: &GroupLag, problem: Option<&ShareProblem>) -> String {
     match (problem, lag.trend) {
         (None, _) => trend(lag),

@@ -18,8 +18,8 @@ use ottla_tools::groups::{
     delete_offsets, finding, overviews_by_admin_api, plan_reset,
 };
 
-const NO_FACTS: &str = "ottla: time lag, lag trends and rebalance history are unavailable: the group coordinator is \
-    not an Ottla broker, or its version is too old.";
+const NO_DIAGNOSTICS: &str = "ottla: time lag, lag trends and rebalance history are unavailable: the group \
+    coordinator is not an Ottla broker, or its version is too old.";
 
 /// List, describe and delete consumer groups, and reset their offsets.
 ///
@@ -172,7 +172,7 @@ impl GroupsArgs {
         let mut findings = report.findings(client.env().wall_ms());
         match report.counted_since_ms {
             Some(_) => findings.extend(holding_transactions(client, &report.topics()).await),
-            None => print_error(NO_FACTS),
+            None => print_error(NO_DIAGNOSTICS),
         }
         if self.json {
             let mut described = json!(report);
@@ -259,7 +259,7 @@ impl SeekArgs {
     }
 }
 
-/// The open transactions that hold back consumers of these topics. A failure to find them is only a warning.
+/// Returns the open transactions that block consumers of these topics. If they cannot be listed, only prints a warning.
 async fn holding_transactions(client: &KafkaClient, topics: &[&str]) -> Vec<GroupFinding> {
     let open = client.open_transactions(Some(topics)).await.unwrap_or_else(|error| {
         print_error(&format!("ottla: warning: cannot list open transactions: {}", printable(&String::from(error))));

@@ -10,7 +10,7 @@ use super::commands::ClientCommand;
 use super::grammar::with_synonyms;
 use super::output::note_write;
 
-/// The groups of `ottla --help`, each with its commands in order. A command that is in none is listed after them.
+/// The command groups in `ottla --help`, each with its commands in order. Ungrouped commands are listed last.
 const GROUPS: [(&str, &str); 7] = [
     ("Commands to get started", "dev start topics produce consume groups status"),
     ("Commands for records, schemas and queues", "get keys schemas redrive transactions connect"),
@@ -64,7 +64,7 @@ impl CompletionArgs {
     }
 }
 
-/// The broker's command line with the clients in its help, and among what it suggests for a misspelt command.
+/// Adds the client commands to the help of the broker's command line, and to its suggestions for a misspelled command.
 pub(super) fn with_clients(broker: Command) -> Command {
     let broker = with_synonyms(broker);
     let clients = with_synonyms(ClientCommand::command());

@@ -24,12 +24,12 @@ use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::Receipt;
 
-/// The exit code of a job that has not reached everything.
+/// The exit code for a job that has not completed everywhere.
 const NOT_REACHED: u8 = 3;
 const POLL_PAUSE: Duration = Duration::from_millis(200);
-/// After so long a broker that hangs is left for the next.
+/// How long to wait for an unresponsive broker before trying the next one.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a broker may take to learn of a job that another one has taken.
+/// How long a broker may take to learn about a job that another broker has accepted.
 const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 // Not a doc comment, because clap would use it as the command's help text.
@@ -58,12 +58,12 @@ pub(super) struct JobArgs {
 }
 
 impl JobArgs {
-    /// A client that outlasts its bootstrap broker.
+    /// Connects a client that fails over to other brokers if its bootstrap broker becomes unavailable.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         Ok(self.client.connect(env).await?.with_request_timeout(REQUEST_TIMEOUT).rotating().await?)
     }
 
-    /// Gives a job, and ends with its receipt.
+    /// Starts a job, waits for it, and reports its receipt.
     pub(super) async fn give(
         &self,
         client: &KafkaClient,
@@ -71,16 +71,18 @@ impl JobArgs {
         topic: &str,
         keys: &[Vec<u8>],
     ) -> Result<Receipt, String> {
-        self.give_keys(client, action, topic, (keys, keys.len())).await
+        self.give_keys(client, action, topic, keys, keys.len()).await
     }
 
-    /// The user has named `count` keys, each of which may have several forms among `keys`.
+    /// Starts a job for `keys`, waits for it, and reports its receipt. The user specified `count` keys, each of which
+    /// may appear in `keys` in several serialized forms.
     pub(super) async fn give_keys(
         &self,
         client: &KafkaClient,
         action: JobAction,
         topic: &str,
-        (keys, count): (&[Vec<u8>], usize),
+        keys: &[Vec<u8>],
+        count: usize,
     ) -> Result<Receipt, String> {
         let given = client.give_order(action, topic, keys).await.map_err(|error| match error.code() {
             ErrorCode::TopicAuthorizationFailed => format!("missing Delete permission on topic {topic}"),
@@ -158,12 +160,13 @@ impl JobArgs {
     }
 }
 
-/// The exit code of a command that ends with this receipt.
+/// Returns the command's exit code for this receipt.
 pub(super) fn exit_code(receipt: Receipt) -> ExitCode {
     if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(NOT_REACHED) }
 }
 
-/// A mirror has the same topic names and job IDs as its source, so another cluster's receipt may have the usual name.
+/// Returns the default file name for a receipt. A mirror has the same topic names and job IDs as its source, so the
+/// cluster ID is appended if another cluster's receipt already has the usual name.
 fn default_receipt_file(receipt: &Receipt) -> PathBuf {
     // The names come from the cluster, so they must not be able to point into another directory.
     let file =
@@ -175,7 +178,7 @@ fn default_receipt_file(receipt: &Receipt) -> PathBuf {
     }
 }
 
-/// The file is closed to others, because its hashes confirm a guess of a key.
+/// Writes a receipt to a file that only its owner can read, because its hashes can be used to confirm a guessed key.
 fn store(receipt: &Receipt, path: &Path) -> std::io::Result<()> {
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     file.write_all((serde_json::to_string_pretty(receipt)? + "\n").as_bytes())

@@ -105,7 +105,7 @@ pub(super) struct KafkaAclsArgs {
     force: bool,
 }
 
-/// The resources of a command line by type and name, each with its rules. No rules: all that it has.
+/// The resources on the command line, by type and name, each with its rules. An empty set means all of its rules.
 type AclTargets = BTreeMap<(ResourceType, String), BTreeSet<AclRule>>;
 
 impl KafkaAclsArgs {
@@ -195,7 +195,7 @@ impl KafkaAclsArgs {
         Ok(())
     }
 
-    /// What the command line is about; the error says what is wrong with it.
+    /// Returns the resources and rules that the command line selects, or an error that explains why it is invalid.
     fn targets(&self) -> Result<AclTargets, String> {
         let name_match = self.name_match(ResourceType::Topic);
         if self.add && !matches!(name_match, NameMatch::Exactly(_)) {
@@ -334,7 +334,7 @@ fn rule_lines(rules: &BTreeSet<AclRule>) -> String {
     rules.iter().map(|rule| format!("\t{}", rule_text(rule))).collect::<Vec<_>>().join("\n")
 }
 
-/// A broker's refusal as Java's client reports it.
+/// Formats a broker's error as the Java client reports it.
 fn exception(error: ClientError) -> String {
     let class = match error.code() {
         ErrorCode::ClusterAuthorizationFailed => "ClusterAuthorization",

@@ -153,7 +153,7 @@ impl KafkaConsumerGroupsArgs {
         })
     }
 
-    /// Refuses the flags that the action would ignore.
+    /// Rejects flags that the action would ignore.
     fn check(&self) -> Result<(), String> {
         let has_states = self.state.as_ref().is_some_and(|states| !states.is_empty());
         let rules = [
@@ -330,7 +330,7 @@ impl KafkaConsumerGroupsArgs {
         Ok(plan)
     }
 
-    /// Prints why a group was not reset. True if Kafka's tool goes on with the next group.
+    /// Prints why a group was not reset. Returns true if Kafka's tool would continue with the next group.
     fn explain(&self, group: &str, why: GroupChangeError) -> Result<bool, String> {
         let listed = |names: Vec<PartitionName>| Vec::from_iter(names.iter().map(PartitionName::to_string)).join(",");
         let (failure, goes_on) = match why {
@@ -376,7 +376,7 @@ impl KafkaConsumerGroupsArgs {
     }
 }
 
-/// The names in the value of a flag, each of which is one of `known` in any case.
+/// Parses the comma-separated names in a flag's value. Each must match one of `known`, ignoring case.
 fn chosen<'a>(flag: &str, value: &'a Option<String>, known: &[&str]) -> Result<Vec<&'a str>, String> {
     let names = value.iter().flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty());
     let check = |name: &'a str| match known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
@@ -404,7 +404,7 @@ fn warn_of_state(group: &GroupMembership) {
     }
 }
 
-/// Kafka's tool prints its errors on standard output.
+/// Prints an error on standard output, as Kafka's tool does.
 fn print_failure(sentence: &str) {
     print_line(format!("\nError: {}", printable(sentence)));
 }

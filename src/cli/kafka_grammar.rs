@@ -8,21 +8,22 @@ use std::ffi::{OsStr, OsString};
 
 use clap::{Arg, ArgAction, Command};
 
-/// These tools use argparse4j, whose grammar is that of clap.
+/// The tools that use argparse4j, whose syntax is the same as clap's.
 const WITH_SUBCOMMANDS: [&str; 2] = ["kafka-features", "kafka-metadata-quorum"];
-/// With one of these, `ottla topics` is `kafka-topics.sh`.
+/// The action flags that make `ottla topics` behave like `kafka-topics.sh`.
 const TOPIC_ACTIONS: [&str; 5] = ["list", "create", "describe", "alter", "delete"];
 
 /// The arguments of a Kafka tool.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct KafkaArguments {
     pub options: Vec<OsString>,
-    /// The words that Kafka's tool ignores.
+    /// The arguments that Kafka's tool ignores.
     pub ignored: Vec<OsString>,
     pub wants_version: bool,
 }
 
-/// `None` if the arguments are not those of a Kafka tool that needs a translation.
+/// Translates a Kafka tool's arguments into clap's syntax. Returns `None` if they are not the arguments of a Kafka tool
+/// that needs translation.
 pub(super) fn translate(command: &Command, words: &[OsString]) -> Option<KafkaArguments> {
     // Kafka's tools have no default address. Ignoring `prod:9092` would send the command to another cluster.
     let is_address = |option: &OsString| option.as_encoded_bytes().starts_with(b"--bootstrap-");
@@ -91,7 +92,7 @@ fn is_option(word: &OsStr) -> bool {
     matches!(word.as_encoded_bytes(), [b'-', _, ..])
 }
 
-/// The argument that an option means, and its long name; `None` if it is unknown or ambiguous.
+/// Resolves an option to its argument and long name. Returns `None` if the option is unknown or ambiguous.
 fn resolve<'a>(command: &'a Command, option: &str) -> Option<(&'a Arg, &'a str)> {
     let name = option.strip_prefix("--").or_else(|| option.strip_prefix('-')).filter(|name| !name.is_empty())?;
     let named = || command.get_arguments().filter_map(|argument| Some((argument, argument.get_long()?)));
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
     use crate::cli::commands::ClientCommand;
 
-    /// The options, then `|` and the ignored words.
+    /// Translates `line`, and returns the options, followed by `|` and the ignored arguments.
     fn check(line: &str) -> Option<String> {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let found = translate(ClientCommand::command().find_subcommand(&words[0]).unwrap(), &words[1..])?;

@@ -16,7 +16,8 @@ use ottla_base::ids::BrokerId;
 use ottla_client::{Destination, KafkaClient};
 use ottla_tools::kafka_tools::{PartitionRule, QuorumReport, describe_features, describe_log_dirs, list_offsets};
 
-/// The names of the times -1, -2 and so on. The last requires ListOffsets version 11, which the client lacks.
+/// The names of the special timestamps -1, -2 and so on. The last one requires ListOffsets version 11, which the client
+/// does not support.
 const TIMES: [&str; 6] =
     ["latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload"];
 
@@ -224,7 +225,8 @@ impl BrokerConnectionArgs {
 }
 
 impl NodeConnectionArgs {
-    /// A client and the cluster ID. With `--bootstrap-controller`, it sends to `controller`, or else to the active one.
+    /// Returns a client and the cluster ID. With `--bootstrap-controller`, the client sends its requests to
+    /// `controller`, or else to the active controller.
     async fn connect(&self, env: &Env, controller: Option<i32>) -> Result<(KafkaClient, String), String> {
         let file = self.command_config.as_deref();
         if let Some(bootstrap) = &self.bootstrap_controller {
@@ -238,7 +240,7 @@ impl NodeConnectionArgs {
     }
 }
 
-/// The brokers of `--broker-list` in the order of `live`, or all if the list is empty.
+/// Returns the brokers in `--broker-list` in the order of `live`, or all live brokers if the list is empty.
 fn select_brokers(listed: &[&str], live: &[i32]) -> Result<Vec<i32>, String> {
     let parse = |id: &&str| id.parse().map_err(|_| format!("invalid value {id:?} for --broker-list: expected an ID"));
     let listed = listed.iter().map(parse).collect::<Result<Vec<i32>, String>>()?;

@@ -17,7 +17,7 @@ use ottla_client::diagnostics::{FrequentKey, HotKeys, percent};
 use ottla_schemas::{Framed, JsonStyle};
 use ottla_tools::records::KeyOrValue;
 
-/// Of a key's partitions.
+/// The maximum number of partitions that are listed for a key.
 const NAMED_MAX: usize = 8;
 
 /// Find hot keys and skewed partitions by sampling a topic's recent records.
@@ -69,7 +69,7 @@ impl KeysArgs {
         })
     }
 
-    /// The JSON of the keys that have a schema, by position. The others stay hexadecimal.
+    /// Decodes the keys that have a schema to JSON, indexed by position. The other keys remain hexadecimal.
     async fn decoded(&self, client: &KafkaClient, keys: &[FrequentKey]) -> BTreeMap<usize, String> {
         let binary: Vec<_> = keys
             .iter()

@@ -17,10 +17,10 @@ const RENAMED: [(&str, &str); 6] = [
     ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
     ("ssl.key.pem", "ssl.keystore.key"),
 ];
-/// Files whose text Java takes.
+/// Properties that name a file, each with the Java property that takes the file's contents instead.
 const INLINED: [(&str, &str); 2] =
     [("ssl.certificate.location", "ssl.keystore.certificate.chain"), ("ssl.key.location", "ssl.keystore.key")];
-/// Properties that have no effect, unless they have this value.
+/// Unsupported properties, each with its default value. Any other value has no effect and causes a warning.
 const UNSUPPORTED: [(&str, &str); 6] = [
     ("enable.ssl.certificate.verification", "true"),
     ("ssl.crl.location", ""),
@@ -31,16 +31,16 @@ const UNSUPPORTED: [(&str, &str); 6] = [
 ];
 const SECURITY_PACKAGE: &str = "org.apache.kafka.common.security";
 
-/// The Java properties that a file implies, and the warnings about it.
+/// The Java properties that are derived from a file, and the warnings about that file.
 #[derive(Default)]
 pub(super) struct TranslatedProperties {
     pub added: Vec<(String, String)>,
     pub warnings: Vec<String>,
-    /// The line of each property, also under its Java name.
+    /// The line number of each property, which is also listed under the property's Java name.
     pub lines: BTreeMap<String, usize>,
 }
 
-/// `entries` are those of `text`, as Java reads it.
+/// Translates the librdkafka properties in `text`. `entries` is the same text, parsed as Java properties.
 pub(super) fn translate(
     text: &str,
     entries: &BTreeMap<String, PropertyEntry>,
@@ -110,7 +110,7 @@ fn is_kerberos(mechanism: &str, entries: &BTreeMap<String, PropertyEntry>) -> bo
         && own.iter().any(|key| entries.contains_key(*key))
 }
 
-/// About the security properties that have no effect.
+/// Returns warnings about the security properties that have no effect.
 fn warnings(entries: &BTreeMap<String, PropertyEntry>, literal: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let is_unusual = |key: &str, usual: &str| literal(key).is_some_and(|it| !it.eq_ignore_ascii_case(usual));
     let unsupported = UNSUPPORTED.into_iter().filter(|(key, usual)| is_unusual(key, usual));

@@ -18,7 +18,7 @@ use ottla_base::env::{Env, record_panic};
 use ottla_base::log_queue::LogQueue;
 use ottla_base::phrases::printable;
 
-/// The beginning of a public path, and that of the modules behind it.
+/// Public path prefixes, each with the prefix of the modules that implement it.
 const TARGETS: &[(&str, &str)] =
     &[("ottla::", "ottla_"), ("ottla::api", "ottla_broker"), ("ottla::env", "ottla_base::env")];
 /// Modules that have been renamed: the former target, and the current one.
@@ -36,10 +36,16 @@ const RENAMED_TARGETS: &[(&str, &str)] = &[
     ("ottla_mirror::copying::answers", "ottla_mirror::copying::responses"),
 ];
 
-/// How long the end of the process waits for a blocked output.
+/// How long the process waits at exit for a blocked log output.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The standard output, behind a queue unless its thread could not be started.
+/// The initial log filter, and the function that replaces it at runtime.
+pub(super) struct ReloadableFilter {
+    pub initial: String,
+    pub apply: ApplyFilter,
+}
+
+/// Writes to standard output through a queue, or directly if the queue's thread could not be started.
 struct LogOutput(Option<Arc<LogQueue>>);
 
 impl Write for &LogOutput {
@@ -57,7 +63,7 @@ impl Write for &LogOutput {
     }
 }
 
-/// The standard error.
+/// Writes log lines to standard error.
 struct ErrorOutput;
 
 impl Write for ErrorOutput {
@@ -70,14 +76,15 @@ impl Write for ErrorOutput {
     }
 }
 
-/// One event as one line. Its text may come from a client, who must not be able to begin a line of its own.
+/// Escapes an event so that it is a single line. Its text may come from a client, which must not be able to inject
+/// lines.
 fn escaped(event: &[u8]) -> String {
     format!("{}\n", printable(&String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event))))
 }
 
-/// Starts the log of a broker with the filter in `OTTLA_LOG`, and the count of panics. Returns that filter, how to put
-/// another one in its place, and what to call before the process ends.
-pub(super) fn start() -> (String, ApplyFilter, impl Fn()) {
+/// Starts the broker's logging with the filter in `OTTLA_LOG`, and starts counting panics. Returns the filter, and a
+/// function that flushes the log and must be called before the process exits.
+pub(super) fn start() -> (ReloadableFilter, impl Fn()) {
     // The log queue's thread never exits, so it must not belong to the broker's `Env`. The descriptor is duplicated
     // because a blocked write to `Stdout` would hold a lock that is needed at process exit.
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
@@ -97,10 +104,12 @@ pub(super) fn start() -> (String, ApplyFilter, impl Fn()) {
             tracing::error!(%failure, filter, "cannot change the log level");
         }
     };
-    (filter, Box::new(apply), move || queue.iter().for_each(|queue| _ = queue.flush(FLUSH_TIMEOUT)))
+    let filter = ReloadableFilter { initial: filter, apply: Box::new(apply) };
+    (filter, move || queue.iter().for_each(|queue| _ = queue.flush(FLUSH_TIMEOUT)))
 }
 
-/// Starts a log of warnings and errors on standard error, unless `OTTLA_LOG` has another filter. Returns what ends it.
+/// Starts logging to standard error: warnings and errors, unless `OTTLA_LOG` sets another filter. Returns a function
+/// that stops the logging.
 pub(super) fn start_on_stderr() -> impl FnOnce() {
     let (layer, handle) = reload::Layer::new(for_crates(&filter_or("warn,openraft=off")));
     let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(|| ErrorOutput);
@@ -112,7 +121,7 @@ fn filter_or(default: &str) -> String {
     std::env::var_os("OTTLA_LOG").and_then(|filter| filter.into_string().ok()).unwrap_or_else(|| default.to_owned())
 }
 
-/// The filter with each directive repeated for the crates that its target stands for.
+/// Builds the filter, repeating each directive for the crates that its target refers to.
 fn for_crates(filter: &str) -> EnvFilter {
     let mut directives = Vec::new();
     for directive in filter.split(',') {

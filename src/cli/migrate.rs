@@ -146,7 +146,7 @@ struct CompareArgs {
     max_differences: u16,
 }
 
-/// A report with the verdict of its exit code.
+/// A report, together with the verdict that determines the exit code.
 #[derive(Serialize)]
 struct JudgedReport<T> {
     ok: bool,
@@ -205,7 +205,8 @@ impl MigrateArgs {
         }
     }
 
-    /// Without a `cluster`, the profile selects it. With both, the profile supplies the credentials.
+    /// Connects to the target cluster. Without `cluster`, the profile selects it. If both are given, the profile
+    /// supplies the credentials.
     async fn target(&self, env: &Env, cluster: Option<&str>, profile: &Option<String>) -> Result<KafkaClient, String> {
         let file = match (cluster, profile) {
             (Some(_), None) => self.target_config.clone(),
@@ -242,7 +243,8 @@ impl CompareArgs {
     }
 }
 
-/// A client of the `side` that is called `cluster` on the command line, and its properties.
+/// Connects to `cluster`, as given on the command line, and returns the client and its properties. `side` says whether
+/// it is the source or the target.
 async fn connect(
     env: &Env,
     side: &str,

@@ -29,7 +29,7 @@ const NO_TOPICS: &str =
 const IS_FINAL: &str = "Mirroring of these topics ended with a cutover, which cannot be undone. To mirror a topic \
     again, first delete the topic from this cluster";
 
-/// One command to one mirror.
+/// A single invocation of a command on one mirror.
 pub(super) struct MirrorInvocation<'a> {
     pub client: &'a KafkaClient,
     pub name: &'a str,
@@ -91,7 +91,7 @@ impl MirrorInvocation<'_> {
 
     pub(super) async fn recover(&self) -> Result<(), String> {
         let mirror = self.find().await?;
-        self.tell_of(&mirror, MirrorTrouble::Failed);
+        self.report_findings(&mirror, MirrorTrouble::Failed);
         match mirrors::recover(self.client, &mirror).await?.as_slice() {
             [] => self.done("Nothing to recover: the mirror has no failed partitions", &[]),
             topics => {
@@ -114,7 +114,7 @@ impl MirrorInvocation<'_> {
         };
         mirrors::delete(self.client, self.name).await?;
         // Report the records that the source received after the cutover, because nothing tracks them from now on.
-        self.tell_of(mirror, MirrorTrouble::Late);
+        self.report_findings(mirror, MirrorTrouble::Late);
         self.done(
             format!(
                 "Deleted mirror {}. The topics are kept. Ottla no longer checks the source cluster for new records",
@@ -132,8 +132,8 @@ impl MirrorInvocation<'_> {
             if before.topics.is_empty() {
                 return Err(NO_TOPICS.into());
             }
-            self.tell_of(&before, MirrorTrouble::LeftBehind);
-            if self.tell_of(&before, MirrorTrouble::Late) > 0 {
+            self.report_findings(&before, MirrorTrouble::LeftBehind);
+            if self.report_findings(&before, MirrorTrouble::Late) > 0 {
                 return Err(
                     "The cutover is already complete, but the source has received new records since then".into()
                 );
@@ -154,7 +154,7 @@ impl MirrorInvocation<'_> {
         unless_interrupted(signals, GOES_ON, Box::pin(self.finish(&stop, force, timeout))).await
     }
 
-    /// Waits for the end of a stop, and says how it went.
+    /// Waits for a cutover to finish, and reports the outcome.
     async fn finish(&self, stop: &MirrorStop<'_>, force: bool, timeout: Duration) -> Result<(), String> {
         let env = self.client.env();
         let mut line = ProgressLine::new("stop", env.now());
@@ -219,7 +219,7 @@ impl MirrorInvocation<'_> {
                 counted(stopped, "topic")
             )),
         }
-        self.tell_of(&before, MirrorTrouble::Failed);
+        self.report_findings(&before, MirrorTrouble::Failed);
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)
     }
 
@@ -231,8 +231,8 @@ impl MirrorInvocation<'_> {
         mirrors::give(self.client, self.name, action).await
     }
 
-    /// Prints the findings of one kind, and counts them.
-    pub(super) fn tell_of(&self, mirror: &MirrorDetails, trouble: MirrorTrouble) -> usize {
+    /// Prints the findings of one kind, and returns their number.
+    pub(super) fn report_findings(&self, mirror: &MirrorDetails, trouble: MirrorTrouble) -> usize {
         let findings = Vec::from_iter(mirror.findings().into_iter().filter(|finding| finding.trouble == trouble));
         findings.iter().for_each(|finding| self.say(finding.to_string()));
         findings.len()
@@ -246,7 +246,7 @@ impl MirrorInvocation<'_> {
         Ok(())
     }
 
-    /// Prints a sentence, and adds its full stop.
+    /// Prints a sentence, and appends a period.
     pub(super) fn say(&self, sentence: impl AsRef<str>) {
         let line = format!("{}.", printable(sentence.as_ref()));
         if self.json { print_error(&line) } else { print_line(line) }

@@ -46,7 +46,7 @@ impl MirrorInvocation<'_> {
         Box::pin(self.report_start(&topics, timeout)).await?;
         let mirror = self.find().await?;
         words::unresolved(&mirror).for_each(|difference| self.say(difference));
-        match self.tell_of(&mirror, MirrorTrouble::Failed) {
+        match self.report_findings(&mirror, MirrorTrouble::Failed) {
             0 => Ok(()),
             failed => Err(format!("{} cannot be copied", counted(failed, "partition"))),
         }

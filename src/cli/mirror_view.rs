@@ -11,13 +11,17 @@ use ottla_tools::mirrors::{self, MirrorTopicChoice, words};
 
 const NO_MIRROR: &str = "No mirrors found. To create one, see `ottla cluster-mirrors --help`.";
 
-/// One mirror or all, and their topics.
-type MirrorSelection<'a> = (Option<&'a str>, &'a MirrorTopicChoice);
+/// The mirrors and topics to show.
+pub(super) struct MirrorSelection<'a> {
+    /// The mirror's name, or `None` for all mirrors.
+    pub name: Option<&'a str>,
+    pub choice: &'a MirrorTopicChoice,
+}
 
-/// What `--describe` has rows for.
+/// Selects the rows that `--describe` prints.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MirrorDetail {
-    /// Also the partitions with a finding.
+    /// One row per topic, plus the partitions that have a finding.
     Topics,
     Partitions,
     Failed,
@@ -36,7 +40,7 @@ pub(super) async fn list(client: &KafkaClient, selection: MirrorSelection<'_>, j
     Ok(())
 }
 
-/// Fails, after it has printed all, for a failed partition and for late records.
+/// Prints the selected mirrors, and then returns an error if a partition has failed or there are late records.
 pub(super) async fn describe(
     client: &KafkaClient,
     selection: MirrorSelection<'_>,
@@ -80,11 +84,11 @@ pub(super) async fn describe(
     if alarms.is_empty() { Ok(()) } else { Err(alarms.join("\n")) }
 }
 
-async fn look(client: &KafkaClient, (name, choice): MirrorSelection<'_>) -> Result<ClusterMirrors, String> {
+async fn look(client: &KafkaClient, selection: MirrorSelection<'_>) -> Result<ClusterMirrors, String> {
     let mut all = mirrors::look(client).await?;
     warn_of_silent(&all.silent);
-    if let Some(name) = name {
-        all.mirrors = vec![mirrors::find(all.mirrors, name, choice)?];
+    if let Some(name) = selection.name {
+        all.mirrors = vec![mirrors::find(all.mirrors, name, selection.choice)?];
     }
     Ok(all)
 }
@@ -112,7 +116,7 @@ fn print_mirror(mirror: &MirrorDetails, detail: MirrorDetail) {
     }
 }
 
-/// The row of the topic, and below it those of its partitions.
+/// Returns the topic's row, followed by the rows of its partitions.
 fn rows(topic: &MirroredTopicStatus, detail: MirrorDetail) -> Vec<Vec<String>> {
     let row = |partition: String, figures: MirrorFigures| {
         let state = format!("{}{}", figures.state.word(), if topic.is_forced { " (forced)" } else { "" });

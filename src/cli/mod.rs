@@ -106,10 +106,10 @@ use signals::Signals;
 /// What `--version` prints after the name.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("OTTLA_COMMIT"), ")");
 
-/// How long the process waits at its end for tasks and blocking work that use the disks.
+/// How long the process waits at exit for tasks and blocking work that use the disks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads what settings refer to.
+/// The functions that read the files and Kubernetes objects that settings refer to.
 const MACHINE: Machine =
     Machine { read_text: Some(read_text), is_file: Path::is_file, read_kubernetes: Some(kubernetes::read) };
 
@@ -185,14 +185,14 @@ enum Command {
     Completion(help::CompletionArgs),
 }
 
-/// Runs the program.
+/// Runs the `ottla` command line, and returns its exit code.
 pub fn main() -> ExitCode {
     ottla_base::version::set_commit(env!("OTTLA_COMMIT"));
     let words = grammar::with_options_last(std::env::args_os().collect(), || help::with_clients(Cli::command()));
     output::settle(commands::run_named(&words).unwrap_or_else(|| run_with_broker_flags(&words)))
 }
 
-/// Runs the broker, or a command that takes its flags.
+/// Runs the broker, or a command that accepts the broker's flags.
 fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     let matches = help::with_clients(Cli::command()).try_get_matches_from(words);
     let name = matches.as_ref().ok().and_then(|matches| matches.subcommand_name());
@@ -261,7 +261,8 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     }
 }
 
-/// Help and version, or what is wrong with the command line. Scripts that call Kafka's tools know 1 for that.
+/// Prints the help, the version or a usage error, and returns the exit code. Scripts that call Kafka's tools expect
+/// exit code 1 for a usage error.
 fn explain(wrong: &clap::Error, is_kafkas: bool) -> ExitCode {
     output::note_write(wrong.print());
     match wrong.exit_code() {
@@ -295,19 +296,20 @@ fn sources(cli: &Cli, log_dirs: Option<&Path>, env: Vec<(String, String)>) -> Re
     Ok(Sources { file, env, overrides, read_text: Some(read_text) })
 }
 
-/// The text of a file that a user wrote, in whichever encoding.
+/// Reads a text file that a user wrote, detecting its encoding.
 fn read_text(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
     ottla_config::decode(&bytes).map_err(|why| format!("{}: {why}", path.display()))
 }
 
-/// The environment as text. Values are read as files are: one of them may come from a script in Latin-1.
+/// Returns the environment variables as text. Values are decoded like files, because one may come from a Latin-1
+/// script.
 fn environment() -> Vec<(String, String)> {
     let text = |value: OsString| ottla_config::decode(&value.into_vec()).ok();
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, text(value)?))).collect()
 }
 
-/// Puts the name of this machine into the advertised listeners that need it.
+/// Fills in this machine's host name in the advertised listeners that need it.
 fn with_host_name(Loaded { config, mut warnings }: Loaded) -> Loaded {
     if !config.needs_host_name() {
         return Loaded { config, warnings };
@@ -335,7 +337,7 @@ fn print_error(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// Prints one line of what was asked for.
+/// Prints one line of the command's output on standard output.
 fn print_line(line: impl Display) {
     output::note_write(writeln!(std::io::stdout(), "{line}"));
 }

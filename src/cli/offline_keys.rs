@@ -20,7 +20,8 @@ pub(super) struct KeyRingArgs {
 }
 
 impl KeyRingArgs {
-    /// Where the keys of these directories or backups are. The settings are read only if one of them is encrypted.
+    /// Returns the key settings for these directories or backups. The broker's settings are loaded only if one of the
+    /// directories is encrypted.
     pub(super) fn keys_of(&self, directories: &[PathBuf], load: LoadConfig<'_>) -> Result<KeySettings, String> {
         match ottla_offline::is_encrypted(directories) {
             true => Ok(self.with(&load()?)),

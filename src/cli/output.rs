@@ -16,13 +16,13 @@ use ottla_base::phrases::{counted, is_deceptive, printable};
 use ottla_client::{KafkaClient, take_denial};
 use ottla_tools::change_warnings::{ChangeWarning, PlannedChange, WarningKind, change_warnings};
 
-/// A longer cell moves the rest of its row, and does not widen the others.
+/// The maximum column width. A longer cell shifts the rest of its own row instead of widening the column.
 const COLUMN_WIDTH_MAX: usize = 80;
 
-/// A new broker default can affect thousands of topics.
+/// The maximum number of warnings that are printed. A new broker default can affect thousands of topics.
 const WARNINGS_SHOWN_MAX: usize = 20;
 
-/// The first write to standard output that failed.
+/// The error from the first failed write to standard output.
 static FAILED_WRITE: OnceLock<io::Error> = OnceLock::new();
 
 /// Prints rows in aligned columns, below their headings.
@@ -50,14 +50,14 @@ pub(super) fn print_json(value: &impl Serialize) {
     print_line(line);
 }
 
-/// Says on standard error which nodes are missing from what was printed.
+/// Warns on standard error about the nodes that did not respond, and are therefore missing from the output.
 pub(super) fn warn_of_silent(silent: &[SilentNode]) {
     for SilentNode { node, why } in silent {
         print_error(&format!("ottla: warning: no diagnostics from node {node}: {}", printable(why)));
     }
 }
 
-/// The warnings that a command prints about changes that it has yet to make.
+/// Returns the warnings to print before the command makes these changes.
 pub(super) async fn preview(client: &KafkaClient, changes: &[PlannedChange]) -> Vec<ChangeWarning> {
     let mut warnings = change_warnings(client, changes).await;
     // Discard any authorization error from the preview, because it would not explain a later failure of the command.
@@ -78,8 +78,8 @@ pub(super) fn print_warnings(warnings: &[ChangeWarning]) {
     }
 }
 
-/// Prints the warnings about a change, and asks whether to make it, unless `--yes` is given or nobody could see the
-/// question and answer it.
+/// Prints the warnings about a change, and asks for confirmation, unless `--yes` is given or the session is not
+/// interactive.
 pub(super) fn confirm_warnings(warnings: &[ChangeWarning], yes: bool) -> Result<(), String> {
     print_warnings(warnings);
     let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
@@ -87,7 +87,8 @@ pub(super) fn confirm_warnings(warnings: &[ChangeWarning], yes: bool) -> Result<
     confirm("Make this change anyway?", yes || !asks)
 }
 
-/// Asks a question that ends with its question mark, unless `--yes` has answered it. Anything but yes is an error.
+/// Asks for confirmation, unless `--yes` is given. `request` must end with a question mark. Any reply other than yes is
+/// an error.
 pub(super) fn confirm(request: &str, yes: bool) -> Result<(), String> {
     if yes {
         return Ok(());
@@ -108,14 +109,15 @@ pub(super) fn confirm(request: &str, yes: bool) -> Result<(), String> {
     }
 }
 
-/// Takes the outcome of a write to standard output. A reader that has seen enough (`| head`) is no failure.
+/// Records the result of a write to standard output. A broken pipe, as with `| head`, is not a failure.
 pub(super) fn note_write(outcome: io::Result<()>) {
     if let Some(failure) = outcome.err().filter(|failure| failure.kind() != ErrorKind::BrokenPipe) {
         FAILED_WRITE.get_or_init(|| failure);
     }
 }
 
-/// The exit code of the program: that of its command, unless the command succeeded and its output was lost.
+/// Returns the process's exit code: that of the command, unless the command succeeded but its output could not be
+/// written.
 pub(super) fn settle(code: ExitCode) -> ExitCode {
     note_write(io::stdout().flush());
     let Some(failure) = FAILED_WRITE.get() else { return code };

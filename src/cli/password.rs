@@ -6,16 +6,16 @@ use std::process::{Command, Stdio};
 
 use super::read_text;
 
-/// More than any password, so that a wrong pipe is not read to its end.
+/// The input size limit. It exceeds any password, and prevents a wrongly connected pipe from being read to its end.
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
-/// The only line of `file`, or else of standard input. No error quotes it.
+/// Reads a single-line password from `file`, or else from standard input. Error messages never contain the password.
 pub(super) fn read_password(file: Option<&Path>) -> Result<String, String> {
     if let Some(file) = file {
         return only_line(&read_text(file).map_err(|why| format!("--password-file {why}"))?);
     }
     if io::stdin().is_terminal() {
-        return ask_twice();
+        return prompt_twice();
     }
     let mut bytes = Vec::new();
     io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes).map_err(unreadable)?;
@@ -25,15 +25,15 @@ pub(super) fn read_password(file: Option<&Path>) -> Result<String, String> {
     only_line(&ottla_config::decode(&bytes).map_err(|why| format!("standard input: {why}"))?)
 }
 
-fn ask_twice() -> Result<String, String> {
-    let ask = |prompt: &str| {
+fn prompt_twice() -> Result<String, String> {
+    let read = |prompt: &str| {
         let mut line = String::new();
         write!(io::stderr(), "{prompt}: ").and_then(|()| io::stdin().read_line(&mut line)).map_err(unreadable)?;
         writeln!(io::stderr()).map_err(unreadable)?;
         only_line(&line)
     };
     set_terminal("-echo")?;
-    let typed = ask("Password").and_then(|first| Ok((first, ask("Confirm password")?)));
+    let typed = read("Password").and_then(|first| Ok((first, read("Confirm password")?)));
     set_terminal("echo")?;
     let (first, second) = typed?;
     (first == second).then_some(first).ok_or_else(|| "the passwords do not match, so nothing was changed".into())

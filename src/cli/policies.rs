@@ -257,7 +257,7 @@ fn changed(policy: &TopicPolicy, rules: &PolicyRuleArgs, removed: &[String]) -> 
     Ok(definition)
 }
 
-/// Validates these definitions and makes them the policies of the cluster.
+/// Validates these definitions and stores them as the cluster's policies.
 async fn store(
     client: &KafkaClient,
     current: &ClusterPolicies,

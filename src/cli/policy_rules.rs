@@ -49,7 +49,7 @@ pub(super) struct PolicyRuleArgs {
 }
 
 impl PolicyRuleArgs {
-    /// Replaces the parts of a policy that the flags name.
+    /// Replaces the parts of a policy that the flags specify.
     pub(super) fn apply(&self, policy: &mut Map<String, Value>) -> Result<(), String> {
         for (field, patterns) in [("topics", &self.topics), (EXCLUDE, &self.exclude)] {
             if patterns.is_empty() {

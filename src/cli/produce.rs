@@ -29,7 +29,7 @@ use ottla_tools::records::{
 };
 
 const SCHEMAS: &str = "Schema options";
-/// How long the check for a forgotten --encode may delay the first record.
+/// How long the check for a missing `--encode` flag may delay the first record.
 const SUBJECT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Produce records to a topic, one per line of standard input or a file.
@@ -275,7 +275,7 @@ impl ProduceArgs {
     }
 }
 
-/// In any other topic, consumers would get the records at once.
+/// Fails unless `topic` is a delay topic, because any other topic would deliver the records to consumers immediately.
 async fn check_delay_topic(client: &KafkaClient, topic: &str) -> Result<(), String> {
     let no_target = format!("--delay: topic {topic} is not a delay topic, because it has no {DELAY_TARGET}");
     client.topic(topic).await?.ok_or_else(|| format!("--delay: topic {topic} does not exist"))?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const VARIABLE: &str = "OTTLA_PROFILE";
 const ENDING: &str = ".properties";
 
-/// The file of the profile that `--profile` names, or else the variable; `None` if neither names one.
+/// Returns the file of the profile that `--profile` selects, or else `OTTLA_PROFILE`. Returns `None` if neither is set.
 pub(super) fn file_of(flag: Option<&str>) -> Result<Option<PathBuf>, String> {
     let (given, name) = match (flag, variable(VARIABLE)) {
         (Some(name), _) => ("--profile ".to_owned(), name.to_owned()),

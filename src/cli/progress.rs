@@ -15,10 +15,10 @@ const QUIET: Duration = Duration::from_secs(2);
 const TERMINAL_PAUSE: Duration = Duration::from_millis(500);
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 
-/// Erases the line of a terminal.
+/// The escape sequence that erases the current terminal line.
 const ERASE: &str = "\r\x1b[K";
 
-/// Progress that its command reports whenever it has learnt something. Dropping it erases the line of a terminal.
+/// A progress line that the command updates whenever it has new information. Dropping it erases the terminal line.
 pub(super) struct ProgressLine {
     command: &'static str,
     is_terminal: bool,
@@ -34,7 +34,8 @@ impl ProgressLine {
         ProgressLine { command, is_terminal, due: now + QUIET, is_on_terminal: false, notes: Vec::new() }
     }
 
-    /// Shows `figures`, which must fit on a line. Each of the `notes` is printed once, at once, and stays.
+    /// Shows `figures`, which must fit on one line. Each of the `notes` is printed immediately, only once, and is not
+    /// erased.
     pub(super) fn show(&mut self, now: Instant, figures: &str, notes: Vec<String>) {
         let command = self.command;
         let before = if self.is_terminal { ERASE } else { "" };
@@ -60,8 +61,8 @@ impl Drop for ProgressLine {
     }
 }
 
-/// Does `work`, and meanwhile shows under the name of the `command` what `measure` says: the bytes that are done, and
-/// about how many there are in all.
+/// Runs `work` while showing its progress, labeled with `command`. `measure` returns the number of bytes completed and
+/// the estimated total.
 pub(super) fn with_progress<T>(command: &str, measure: impl Fn() -> (u64, u64) + Send, work: impl FnOnce() -> T) -> T {
     let (working, ended) = mpsc::sync_channel::<()>(0);
     std::thread::scope(|scope| {
@@ -83,7 +84,7 @@ pub(super) fn with_progress<T>(command: &str, measure: impl Fn() -> (u64, u64) +
     })
 }
 
-/// The total is an estimate, so work that goes on is never shown as complete.
+/// Formats the progress. The total is an estimate, so work that is still running is never shown as 100% complete.
 fn share((done, total): (u64, u64)) -> String {
     let percent = (u128::from(done) * 100 / u128::from(total.max(1))).min(99);
     format!("{percent} %, {} of about {} MB", done / 1_000_000, total.max(done).div_ceil(1_000_000))

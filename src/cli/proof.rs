@@ -28,7 +28,7 @@ const UNKNOWN_VERSIONS: &str = "Old versions of objects may still contain the er
     s3:GetBucketVersioning. Otherwise, check that the bucket keeps no old versions, then rerun with \
     --ignore-object-versions";
 
-/// What `verify` was asked to prove.
+/// The erasure that `verify` must prove, and the options for the search.
 pub(super) struct ProofRequest<'a> {
     pub receipt: &'a Path,
     pub directories: &'a [PathBuf],
@@ -37,7 +37,7 @@ pub(super) struct ProofRequest<'a> {
     pub ignore_object_versions: bool,
 }
 
-/// What the searches have found.
+/// The results of searching the disks and tiered storage.
 struct SearchedPlaces {
     disks: Option<Proof>,
     tier: Option<Proof>,
@@ -140,7 +140,7 @@ impl ProofRequest<'_> {
     }
 }
 
-/// True if the search met no batch of the topic.
+/// Returns true if the search found no batch of the topic.
 fn is_empty(proof: &Proof) -> bool {
     proof.opened == 0 && proof.closed == 0
 }

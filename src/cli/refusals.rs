@@ -99,7 +99,7 @@ impl RefusalsArgs {
     }
 }
 
-/// A name without a type is that of a user.
+/// Parses a principal. A name without a type prefix is treated as a user.
 pub(super) fn principal(text: &str) -> Result<String, String> {
     match text {
         "" => Err("expected a principal such as User:alice".into()),

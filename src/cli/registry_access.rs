@@ -28,13 +28,13 @@ pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
 const URL_KEY: &str = "schema.registry.url";
 const PREFIX: &str = "schema.registry.";
 const NO_REGISTRY: &str = "the cluster has no registry, or you lack Describe or DescribeConfigs on the cluster";
-/// How long a command that also works without schemas waits for them.
+/// How long to wait for schemas in a command that can also work without them.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longer than a registry waits for its topic, so that its reason arrives.
+/// The request timeout. It is longer than a registry waits for its topic, so that the registry's error is received.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The options that stand for settings of TLS, which errors name.
+/// The TLS settings, each with the corresponding option, which error messages name instead.
 const TLS_OPTIONS: [(&str, &str); 5] = [
     ("ssl.truststore.location", "--ca-file"),
     ("ssl.keystore.location", "--cert-file"),
@@ -104,7 +104,8 @@ pub(super) struct RecordRegistryArgs {
 }
 
 impl RecordRegistryArgs {
-    /// Fails for a registry that is configured wrongly. One that is merely unknown fails when a schema is needed.
+    /// Returns the schema loader. Fails if the registry is misconfigured. If no registry is found, the loader fails
+    /// only when a schema is needed.
     pub(super) async fn schemas(&self, args: &ClientArgs, client: &KafkaClient) -> Result<SchemaLoader, String> {
         let properties = args.properties()?;
         let registry = match self.registry_url.as_deref().or(properties.get(URL_KEY)) {
@@ -119,14 +120,15 @@ impl RecordRegistryArgs {
         Ok(SchemaLoader(registry.map(Arc::new).ok_or_else(unknown)))
     }
 
-    /// The schemas that a topic's keys may have, and the reason if that is in doubt. If the sampled keys are
-    /// serialized, every version must load, however long that takes. Otherwise, a failure causes only a warning, unless
-    /// a flag names the registry.
+    /// Returns the schemas that a topic's keys may have and, if the list may be incomplete, the reason. If the sampled
+    /// keys are serialized, every version must load, however long that takes. Otherwise, a failure causes only a
+    /// warning, unless a flag specifies the registry.
     pub(super) async fn key_schemas(
         &self,
         loader: Result<SchemaLoader, String>,
         client: &KafkaClient,
-        (topic, sample): (&str, &KeySample),
+        topic: &str,
+        sample: &KeySample,
     ) -> Result<(Vec<Arc<LoadedSchema>>, Option<String>), String> {
         let patience = if sample.is_serialized() { Duration::MAX } else { LOOKUP_TIMEOUT };
         let versions = match &loader {
@@ -156,7 +158,7 @@ impl RecordRegistryArgs {
     }
 }
 
-/// The built-in registry of the client's cluster.
+/// Discovers the built-in registry of the client's cluster.
 async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result<Option<RemoteRegistry>, String> {
     let is_encrypted = properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
     let Some((url, cluster_id)) = built_in_registry(client, is_encrypted).await else { return Ok(None) };
@@ -174,15 +176,15 @@ async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result
     Ok(serves.is_none_or(|id| id == cluster_id).then_some(registry))
 }
 
-/// The built-in registry has the same users as the brokers. It gets the SASL password only if that exposes the password
-/// no more than the connection to the broker does.
+/// Returns true if the SASL password may be sent to the built-in registry, which has the same users as the brokers.
+/// That is allowed only if it exposes the password no more than the connection to the broker does.
 fn may_reuse_password(properties: &ClientProperties, url: &str) -> bool {
     let is = |key: &str, value: &str| properties.get(key).is_some_and(|it| it.eq_ignore_ascii_case(value));
     let is_sent_in_clear = is("security.protocol", "SASL_PLAINTEXT") && is("sasl.mechanism", "PLAIN");
     is_sent_in_clear || is("security.protocol", "SASL_SSL") && url.starts_with("https:")
 }
 
-/// The URL of the registry of an Ottla broker and the ID of its cluster, if the client may read the broker's settings.
+/// Returns the URL of an Ottla broker's registry and the cluster ID, if the client may read the broker's settings.
 async fn built_in_registry(client: &KafkaClient, is_encrypted: bool) -> Option<(String, String)> {
     client.may_on_cluster(Operation::DescribeConfigs).await.ok()?.then_some(())?;
     let cluster = client.describe_cluster().await.ok()?;
@@ -209,7 +211,7 @@ fn is_local_host(host: &str) -> bool {
     is_local_ip || host.eq_ignore_ascii_case("localhost")
 }
 
-/// True for a client property that is about the schema registry.
+/// Returns true for a client property that configures the schema registry.
 pub(super) fn is_registry_property(key: &str) -> bool {
     [PREFIX, "basic.auth.", "bearer.auth."].iter().any(|start| key.starts_with(start))
 }
@@ -225,7 +227,7 @@ fn registry_by(env: &Env, url: &str, properties: &ClientProperties) -> Result<Re
     registry_of(env, url, &values).map_err(|why| properties.blame(&why))
 }
 
-/// The first registry in `urls`, with Confluent's properties for Java or for librdkafka.
+/// Returns the first registry in `urls`, configured with Confluent's Java or librdkafka properties.
 pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, String>) -> Result<RemoteRegistry, String> {
     let get = |key: &str| {
         values.get(&format!("{PREFIX}{key}")).or(values.get(key)).map(|it| it.trim()).filter(|it| !it.is_empty())
@@ -269,8 +271,9 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
 }
 
 impl RegistryAccessArgs {
-    /// Reads the files and variables. The error names the option. A profile whose registry is unknown is an error.
-    /// With `falls_back`, and if its cluster is on this machine, the local registry is used instead, with a warning.
+    /// Returns the registry that the options select, reading the files and environment variables that they refer to.
+    /// Errors name the offending option. It is an error if a profile's registry cannot be found, unless `falls_back` is
+    /// set and the profile's cluster is on this machine: then the local registry is used, with a warning.
     pub(super) async fn registry(&self, env: &Env, falls_back: bool) -> Result<RemoteRegistry, String> {
         let of_profile = Box::pin(self.of_profile(env, falls_back)).await?;
         let url = self.url.as_deref().or(of_profile.as_ref().map(|registry| &*registry.url)).unwrap_or(LOCAL_REGISTRY);
@@ -295,7 +298,7 @@ impl RegistryAccessArgs {
         Ok(RemoteRegistry { env: env.clone(), url: url.to_owned(), access, authorization })
     }
 
-    /// The registry that the client properties name, or else that of the cluster that they or the flags name.
+    /// Returns the registry in the client properties, or else that of the cluster that the properties or flags select.
     async fn of_profile(&self, env: &Env, falls_back: bool) -> Result<Option<RemoteRegistry>, String> {
         let properties = self.client.properties()?;
         let has_brokers = !self.client.bootstrap_server.is_empty();
@@ -375,7 +378,7 @@ impl RegistryAccessArgs {
     }
 }
 
-/// A secret from its option, its file or its variable, without the end of its line.
+/// Reads a secret from its option, its file or its environment variable, and removes any trailing newline.
 fn secret(given: Option<&str>, file: Option<&PathBuf>, variable: &str) -> Result<Option<String>, String> {
     let of_variable = || environment().into_iter().find(|(name, value)| name == variable && !value.is_empty());
     let of_file = file.map(|path| read_text(path)).transpose()?;

@@ -98,7 +98,7 @@ impl RestoreClusterArgs {
         outcome.map_or_else(|why| complain(&why), |()| ExitCode::SUCCESS)
     }
 
-    /// The progress is shown only after the question.
+    /// Runs the restore. Progress is shown only after the confirmation prompt.
     fn restore(&self, runtime: &tokio::runtime::Runtime, env: &Env, transfer: &Transfer<'_>) -> Result<(), String> {
         let brokers = self.brokers.iter().copied().map(BrokerId).collect();
         let cluster_id = self.cluster_id.clone();

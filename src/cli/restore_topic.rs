@@ -65,7 +65,7 @@ pub(super) struct RestoreTopic {
 }
 
 impl RestoreTopic {
-    /// The broker's settings only provide the root key of encrypted backups.
+    /// Returns true if the broker's settings are needed. They only provide the root key for encrypted backups.
     pub(super) fn needs_settings(&self) -> bool {
         ottla_offline::is_encrypted(&self.backups)
     }
@@ -91,7 +91,7 @@ impl RestoreTopic {
             let restored = async {
                 let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
                 leave_out_erased(&client, &mut backup, [&self.topic, self.name()]).await?;
-                pause_delivery(&mut backup, (&self.topic, self.name()));
+                pause_delivery(&mut backup, &self.topic, self.name());
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
                 Ok((TopicRestore::new(client.clone(), &backup, self.name(), &done_bytes).run().await?, backup))
@@ -134,8 +134,9 @@ impl RestoreTopic {
     }
 }
 
-/// The backup of a delay topic has records that were delivered since, so the operator decides when it delivers again.
-fn pause_delivery(backup: &mut TopicBackup, (old_name, new_name): (&str, &str)) {
+/// Disables delivery for a restored delay topic. The backup contains records that have since been delivered, so the
+/// operator decides when delivery resumes.
+fn pause_delivery(backup: &mut TopicBackup, old_name: &str, new_name: &str) {
     let cursor = backup.groups.remove(&*delay_group(old_name));
     let since = if cursor.is_some() { " after the backup" } else { "" };
     backup.groups.extend(cursor.map(|cursor| (delay_group(new_name).into(), cursor)));
@@ -148,7 +149,8 @@ fn pause_delivery(backup: &mut TopicBackup, (old_name, new_name): (&str, &str)) 
     ));
 }
 
-/// The restored topic gets a new id, to which the cluster's jobs do not apply. `names` are the old and the new one.
+/// Applies the cluster's erasure jobs to the backup, because they do not apply to the restored topic's new ID. `names`
+/// are the topic's old and new names.
 async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names: [&str; 2]) -> Result<(), String> {
     let topics: Vec<String> = names.into_iter().map(String::from).chain([backup.id.to_string()]).collect();
     let list = match all_jobs(

@@ -164,7 +164,7 @@ impl RolesArgs {
         Ok(())
     }
 
-    /// Prints a role as it is now, and returns what was read.
+    /// Prints a role's current state, and returns the access data that was read from the cluster.
     async fn print_changed(&self, client: &KafkaClient, name: &str) -> Result<ClusterAccess, String> {
         let access = ClusterAccess::read(client, None).await;
         let access = access.map_err(|why| {

@@ -89,8 +89,8 @@ impl CompatibilityArgs {
     }
 }
 
-/// Adds references to the files that a Protobuf schema imports. If `registers`, those files are registered first.
-/// Otherwise, they must be registered already.
+/// Adds references to the files that a Protobuf schema imports. If `registers` is true, those files are registered
+/// first. Otherwise, they must already be registered.
 pub(super) async fn with_imports(
     registry: &RemoteRegistry,
     mut draft: SchemaDraft,

@@ -140,7 +140,7 @@ enum DraftFormat {
     Json,
 }
 
-/// A number; `None` is the latest.
+/// A schema version number. `None` means the latest version.
 #[derive(Clone, Copy)]
 struct VersionArg(Option<u32>);
 
@@ -188,7 +188,7 @@ impl SchemasArgs {
             }
             SchemasAction::Register(draft) => {
                 let schema = with_imports(registry, draft.read()?, &draft.file, true).await?;
-                (registry.register(&draft.subject, &schema).await?, |response| print_line(facts(response)))
+                (registry.register(&draft.subject, &schema).await?, |response| print_line(schema_summary(response)))
             }
             SchemasAction::Check { draft, against } => {
                 let schema = with_imports(registry, draft.read()?, &draft.file, false).await?;
@@ -242,7 +242,7 @@ impl DraftArgs {
     }
 }
 
-/// What to do about a failure, where the registry cannot know this command's options.
+/// Returns advice for a failure. The registry cannot give this advice, because it does not know this command's options.
 fn advice(failure: &RemoteFailure) -> &'static str {
     let says = |words: &str| failure.message.contains(words);
     match failure.code {
@@ -296,9 +296,9 @@ fn print_list(list: &Value) {
 }
 
 fn print_schema(entry: &Value) {
-    let facts = facts(entry);
-    if !facts.is_empty() {
-        print_error(&facts);
+    let summary = schema_summary(entry);
+    if !summary.is_empty() {
+        print_error(&summary);
     }
     for one in entries(&entry["references"]) {
         let [name, subject, version] = ["name", "subject", "version"].map(|field| plain(&one[field]));
@@ -320,19 +320,19 @@ fn print_verdict(verdict: &Value) {
     entries(&verdict["messages"]).for_each(|message| print_line(format!("  {}", plain(message))));
 }
 
-/// What an answer says of a schema, such as `id 7, version 2, type AVRO`.
-fn facts(entry: &Value) -> String {
+/// Summarizes the schema in a registry response, for example `id 7, version 2, type AVRO`.
+fn schema_summary(entry: &Value) -> String {
     let labels = [("id", "id"), ("subject", "subject"), ("version", "version"), ("type", "schemaType")];
-    let fact = |(label, field): (&str, &str)| Some(format!("{label} {}", plain(entry.get(field)?)));
-    labels.into_iter().filter_map(fact).collect::<Vec<_>>().join(", ")
+    let labeled = |(label, field): (&str, &str)| Some(format!("{label} {}", plain(entry.get(field)?)));
+    labels.into_iter().filter_map(labeled).collect::<Vec<_>>().join(", ")
 }
 
 fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| shown(&value.to_string()), shown)
 }
 
-/// The text with escapes for control characters and for those that turn a line around. In a string of JSON or
-/// Protobuf, these escapes mean the same characters.
+/// Escapes control characters and bidirectional formatting characters. In a JSON or Protobuf string, the escapes denote
+/// the same characters.
 fn shown(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {

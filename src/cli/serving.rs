@@ -8,16 +8,16 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use super::apply_at_startup::apply_at_startup;
+use super::logging::ReloadableFilter;
 use super::signals::Signals;
 use super::{CLOSE_TIMEOUT, logging, refuse};
-use crate::api::loggers::ApplyFilter;
 use ottla_base::env::Env;
 use ottla_config::Loaded;
 use ottla_server::{AfterStop, Start, start_with_notice, workers_max};
 
-/// `seed` is the directory to apply once the broker runs.
+/// Runs the broker, and returns the process's exit code. `seed` is the directory to apply once the broker is running.
 pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Path>, signals: &Signals) -> ExitCode {
-    let (filter, apply, flush_log) = logging::start();
+    let (filter, flush_log) = logging::start();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let workers_max = workers_max(&loaded.config);
     if available_parallelism().is_ok_and(|processors| processors.get() > workers_max) {
@@ -29,7 +29,7 @@ pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Pa
     };
     let env = Env::real();
     let start = Start { loaded, cluster_id, announce: true };
-    let (ended, after) = runtime.block_on(run(&env, start, (filter, apply), seed, signals));
+    let (ended, after) = runtime.block_on(run(&env, start, filter, seed, signals));
     if after == AfterStop::Abandon {
         flush_log();
         signal_hook::low_level::exit(1);
@@ -52,11 +52,11 @@ pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Pa
     }
 }
 
-/// Runs the broker until a signal or a failure, and stops it.
+/// Runs the broker until a signal arrives or it fails, and then stops it.
 async fn run(
     env: &Env,
     start: Start,
-    (filter, apply): (String, ApplyFilter),
+    filter: ReloadableFilter,
     seed: Option<&Path>,
     signals: &Signals,
 ) -> (Result<(), String>, AfterStop) {
@@ -68,7 +68,7 @@ async fn run(
     };
     let services = server.services().clone();
     let mut signal = pin!(signal);
-    services.loggers.attach(&filter, apply);
+    services.loggers.attach(&filter.initial, filter.apply);
     let outcome = tokio::select! {
         biased;
         signal = &mut signal => {
@@ -91,7 +91,7 @@ async fn run(
     (if env.timeout(Duration::from_millis(1), signal).await.is_some() { Ok(()) } else { outcome }, after)
 }
 
-/// Replaces this process by a new one of the same program and arguments. Returns only if that fails.
+/// Replaces this process with a new one that has the same binary and arguments. Returns only if that fails.
 fn restart() -> std::io::Error {
     // This fails if the binary has been replaced, because a restart must not perform an upgrade prematurely.
     let program = std::env::current_exe().unwrap_or_default();

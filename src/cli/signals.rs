@@ -12,15 +12,15 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// SIGTERM and SIGINT.
+/// The process's handling of SIGTERM and SIGINT.
 pub(super) struct Signals {
     ends_at_once: Arc<AtomicBool>,
 }
 
 impl Signals {
-    /// Has them end the process until [`Signals::next`] is awaited. The exit code of a broker is then that of a clean
-    /// end: it was asked to stop, and a start may be interrupted at any point. Other commands keep what their signal
-    /// does, which process 1 alone has to be taught.
+    /// Makes both signals terminate the process until [`Signals::next`] is awaited. A broker then exits with code 0,
+    /// because it was asked to stop and startup can safely be interrupted at any point. Other commands keep the
+    /// signal's default behavior, which needs a handler only in PID 1.
     pub(super) fn end_the_process(is_broker: bool) -> Signals {
         let ends_at_once = Arc::new(AtomicBool::new(true));
         if is_broker || std::process::id() == 1 {
@@ -33,7 +33,7 @@ impl Signals {
         Signals { ends_at_once }
     }
 
-    /// Has them end the process again.
+    /// Makes both signals terminate the process immediately again.
     pub(super) fn end_at_once(&self) {
         self.ends_at_once.store(true, Ordering::SeqCst);
     }
@@ -45,8 +45,8 @@ impl Signals {
         signal.await
     }
 
-    /// [`Signals::next`] in two steps: signals end the process until the function is called, and complete the future
-    /// from then on, even before it is polled.
+    /// Splits [`Signals::next`] into two steps. Signals terminate the process until the returned function is called.
+    /// After that, they complete the returned future, even if it has not been polled yet.
     pub(super) fn prepare(&self) -> (impl Fn() + Sync, impl Future<Output = &'static str>) {
         let handlers = signal(SignalKind::terminate()).ok().zip(signal(SignalKind::interrupt()).ok());
         let is_unhandled = handlers.is_none();

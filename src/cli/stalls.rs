@@ -11,8 +11,8 @@ use ottla_client::diagnostics::ProblemSubject;
 use ottla_client::{ClientError, KafkaClient, RetryPolicy, is_retriable, take_retriable_error};
 use ottla_tools::records::StopRequest;
 
-/// After a signal, this policy stops retrying the errors that last until an operator acts. It still waits for a leader
-/// election, so that the command can report exactly what was written.
+/// A retry policy that, after a signal, stops retrying errors that persist until an operator intervenes. It still waits
+/// for a leader election, so that the command can report exactly what was written.
 pub(super) const INTERRUPTIBLE: RetryPolicy = RetryPolicy {
     is_retriable: |code| {
         let is_lasting = matches!(code, ErrorCode::KafkaStorageError | ErrorCode::NotEnoughReplicas);
@@ -20,10 +20,10 @@ pub(super) const INTERRUPTIBLE: RetryPolicy = RetryPolicy {
     },
     ..RetryPolicy::DEFAULT
 };
-/// Longer than the longest backoff, so that a stall causes an error in every interval.
+/// How often to check for a stall. This exceeds the longest backoff, so that a stall causes an error in every interval.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1500);
 
-/// A static, because a retry policy cannot hold state.
+/// True once a signal has arrived. This is a static because a retry policy cannot hold state.
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Runs `work`, and prints one warning for each stall of `client`.

@@ -61,11 +61,11 @@ pub(super) struct StatusArgs {
 struct StatusWithBalancing<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
-    /// `None` if the client may not see the settings of the cluster.
+    /// `None` if the client is not authorized to read the cluster's settings.
     balancing: Option<BalancingRequests>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<TierOverview>,
-    /// `None` without Describe on the cluster, or if no broker runs version 0.2 or later.
+    /// `None` without Describe permission on the cluster, or if no broker runs version 0.2 or later.
     upgrade: Option<UpgradeStatus>,
     /// Only the brokers that have reported their last backup.
     backups: Vec<NodeBackup>,
@@ -170,7 +170,7 @@ fn print_status(
     }
 }
 
-/// The age of each node's last backup. Nodes with the same text are listed together, the oldest backup first.
+/// Describes the age of each node's last backup, oldest first. Nodes with the same description are grouped together.
 fn describe_backups(nodes: impl Iterator<Item = i32>, backups: &[NodeBackup]) -> String {
     let ages: BTreeMap<_, _> = backups.iter().map(|backup| (backup.node, backup.last.age_ms)).collect();
     let mut nodes: Vec<_> = nodes.collect();

@@ -83,12 +83,12 @@ struct Format {
 }
 
 impl Storage {
-    /// True if the settings are needed.
+    /// Returns true if the subcommand needs the broker's settings.
     pub(super) fn needs_settings(&self) -> bool {
         matches!(self.command, StorageCommand::Format(_) | StorageCommand::Info)
     }
 
-    /// Runs what needs no settings.
+    /// Runs a subcommand that does not need the broker's settings.
     pub(super) fn run_alone(&self) -> ExitCode {
         match &self.command {
             StorageCommand::RandomUuid => print(Ok(format!("{}\n", Env::real().random_uuid()))),
@@ -151,8 +151,8 @@ impl Format {
     }
 }
 
-/// Where the controller of this node listens, in the order of `controller.listener.names`. A port that the system is to
-/// choose is not known before the start, which tells it to the quorum then.
+/// Returns this node's controller endpoints, in the order of `controller.listener.names`. A port that the operating
+/// system assigns is not known until startup, when it is reported to the quorum.
 pub(super) fn controller_endpoints(config: &Config) -> Vec<(String, String, u16)> {
     let names = config.broker().controller_listener_names.iter().map(|name| name.to_uppercase());
     let endpoint = |name: String| {
@@ -163,7 +163,7 @@ pub(super) fn controller_endpoints(config: &Config) -> Vec<(String, String, u16)
     names.filter_map(endpoint).collect()
 }
 
-/// Prints the text, or the reason why there is none, as Kafka's tool says it: without a name before it.
+/// Prints the text or the error. As in Kafka's tool, the error is not prefixed with the program name.
 fn print(text: Result<String, String>) -> ExitCode {
     match text {
         Ok(text) => {

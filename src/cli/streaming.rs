@@ -21,16 +21,16 @@ use ottla_base::phrases::printable;
 use ottla_records::Codec;
 use ottla_tools::records::StopRequest;
 
-/// How long a command may take to end after a signal.
+/// How long a command may take to exit after a signal.
 const STOP_GRACE: Duration = Duration::from_secs(15);
 pub(super) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// As `run_command`, for a command that chooses its exit code when it has no error.
+/// Like `run_command`, but for a command that chooses its own exit code when it returns no error.
 pub(super) fn run_stream(command: impl AsyncFnOnce(Env) -> Result<ExitCode, String>) -> ExitCode {
     run_client(async |env| Box::pin(command(env)).await.unwrap_or_else(|why| complain(&why)))
 }
 
-/// Prints an error; returns the exit code of a failure.
+/// Prints an error, and returns exit code 1.
 pub(super) fn complain(why: &str) -> ExitCode {
     refuse(&why.lines().map(printable).collect::<Vec<_>>().join("\n"), 1)
 }
@@ -39,8 +39,8 @@ pub(super) fn warn(sentence: &str) {
     print_error(&format!("ottla: warning: {}", printable(sentence)));
 }
 
-/// Runs `work`, which is told of SIGINT and SIGTERM by `stop`; a second signal ends it at once. Also returns the exit
-/// code that shells give for the signal, if one came.
+/// Runs `work`, which is notified of SIGINT and SIGTERM through `stop`. A second signal cancels it immediately. If a
+/// signal arrived, also returns the shell's exit code for that signal.
 pub(super) async fn until_signal<T>(
     env: &Env,
     signals: &Signals,
@@ -62,12 +62,12 @@ pub(super) async fn until_signal<T>(
     (outcome.unwrap_or_else(unanswered), Some(ExitCode::from(128 + signal as u8)))
 }
 
-/// Standard output. A write that blocks on it does not keep the process from ending.
+/// Returns a writer for standard output. A write that blocks on it does not prevent the process from exiting.
 pub(super) fn record_output() -> Result<Box<dyn Write + Send>, String> {
     Ok(Box::new(output_file().map_err(|error| format!("cannot write the output: {error}"))?))
 }
 
-/// Waits until standard output is a pipe that has lost its reader, which `head` is as soon as it has its lines.
+/// Waits until standard output is a pipe whose reader has closed it, as `head` does once it has read enough lines.
 pub(super) async fn output_closed() {
     let pipe = output_file().ok().filter(|file| file.metadata().is_ok_and(|found| found.file_type().is_fifo()));
     // Use the unchecked constructor, so that the pipe stays in blocking mode.
@@ -82,7 +82,7 @@ pub(super) fn codec_named(name: &str) -> Codec {
     CODECS.into_iter().zip(Codec::ALL).find(|(known, _)| *known == name).map_or(Codec::None, |(_, codec)| codec)
 }
 
-/// A separator, in which `\t` stands for the tab that is hard to type in a shell.
+/// Parses a separator, in which `\t` means a tab, because a tab is hard to type in a shell.
 pub(super) fn separator(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err("the separator must not be empty") } else { Ok(text.replace("\\t", "\t")) }
 }

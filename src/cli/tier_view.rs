@@ -9,10 +9,11 @@ use ottla_base::ids::internal_topics;
 use ottla_base::phrases::{byte_size, counted, printable, time_span};
 use ottla_client::diagnostics::TierOverview;
 
-/// So many topics are listed, the largest first.
+/// The maximum number of topics that are listed, largest first.
 const TOPICS_MAX: usize = 20;
 
-/// Prints nothing for a cluster that has neither a tier nor an encrypted topic. `topic` is the one that was asked for.
+/// Prints the tiered storage and encryption sections, or nothing if the cluster has neither tiered storage nor an
+/// encrypted topic. `topic` is the topic that the user selected.
 pub(super) fn print_tier(tier: &TierOverview, topic: Option<&str>) {
     if let Some(bucket) = &tier.bucket {
         print_bucket(bucket);

@@ -118,10 +118,10 @@ pub(super) struct DeleteRecordsArgs {
     yes: bool,
 }
 
-/// Where topics are changed, and how that is reported.
+/// The cluster in which topics are changed, and the output format for reporting the changes.
 pub(super) struct TopicChange<'a> {
     pub client: &'a KafkaClient,
-    /// For the confirmation prompt.
+    /// The cluster's description, for the confirmation prompt.
     pub cluster: String,
     pub json: bool,
 }
@@ -203,7 +203,7 @@ impl TopicChange<'_> {
         Ok(())
     }
 
-    /// Partitions cannot be removed again, so everything that can fail is checked before any is added.
+    /// Checks everything that can fail before any partition is added, because partitions cannot be removed.
     async fn validate(
         &self,
         topic: &TopicDescription,
@@ -315,7 +315,7 @@ impl TopicChange<'_> {
         Ok(())
     }
 
-    /// Rejects an offset beyond the end, which is more likely a timestamp than a request to delete everything.
+    /// Rejects an offset beyond the log end, which is more likely a timestamp than a request to delete everything.
     async fn check_deletable(
         &self,
         topic: &TopicDescription,
@@ -346,7 +346,7 @@ impl TopicChange<'_> {
     }
 }
 
-/// A valid position. Its meaning depends on the time at which the command runs.
+/// Validates a position and returns its text. It is parsed later, because its meaning depends on the current time.
 fn position_text(text: &str) -> Result<String, String> {
     LogPosition::parse(text, 0).map(|_| text.to_owned())
 }

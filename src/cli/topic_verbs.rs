@@ -71,7 +71,7 @@ impl TopicVerb {
     }
 }
 
-/// The topics in the given order. The error names the first that does not exist.
+/// Describes the topics in the given order. The error names the first topic that does not exist.
 pub(super) async fn find_all(client: &KafkaClient, names: &TopicListArgs) -> Result<Vec<TopicDescription>, String> {
     let mut topics = Vec::new();
     for name in names.names() {
@@ -160,7 +160,7 @@ fn print_delay(delay: &DelayOverview) {
     delay.problems.iter().for_each(|problem| print_line(format!("Problem: {}.", printable(problem))));
 }
 
-/// The start and the end of the partitions whose leaders answer.
+/// Returns the start and end offsets of the partitions whose leaders respond.
 async fn listed_offsets(client: &KafkaClient, topic: &TopicDescription) -> BTreeMap<PartitionIndex, (i64, i64)> {
     let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let at = |time| led.clone().map(|partition| (PartitionName::new(&topic.name, partition.index), time)).collect();
@@ -170,12 +170,12 @@ async fn listed_offsets(client: &KafkaClient, topic: &TopicDescription) -> BTree
     both.filter_map(|((name, start), end)| Some((name.partition, (start.ok()?, end.ok()?)))).collect()
 }
 
-/// Facts that the output can do without.
-fn optional<T>(facts: Result<T, ClientError>) -> Option<T> {
-    if let Some(error) = facts.as_ref().err().filter(|error| !error.lacks_facts()) {
+/// Returns diagnostics that the output can omit. An error causes a warning, unless the broker does not support them.
+fn optional<T>(diagnostics: Result<T, ClientError>) -> Option<T> {
+    if let Some(error) = diagnostics.as_ref().err().filter(|error| !error.lacks_facts()) {
         print_error(&format!("ottla: warning: cannot get topic sizes: {error}"));
     }
-    facts.ok()
+    diagnostics.ok()
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {

@@ -267,17 +267,17 @@ impl ClusterIdArgs {
     }
 }
 
-/// Asks a cluster one thing.
+/// Runs one query against a cluster, and prints the response.
 fn print_response(
     client: &ClientArgs,
     timeout: Duration,
-    ask: impl AsyncFnOnce(&Connector, &Entry) -> Result<String, String>,
+    query: impl AsyncFnOnce(&Connector, &Entry) -> Result<String, String>,
 ) -> ExitCode {
     run_client(async |env| {
         let requested = async {
             let (connector, bootstrap) = client.read(&env)?;
             let entry = Entry::find(&connector, &bootstrap, timeout).await?;
-            ask(&connector, &entry).await
+            query(&connector, &entry).await
         };
         match requested.await {
             Ok(said) => {

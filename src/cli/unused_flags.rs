@@ -65,8 +65,8 @@ const UNUSED: &[(&str, &str, &str)] = &[
     ("verify", "!receipt", "ignore-object-versions"),
 ];
 
-/// The command, the condition, the ID of the argument with its directories, and the flags that have no effect unless
-/// one of those directories is encrypted.
+/// Flags that have no effect unless a directory is encrypted. Each entry has the command, the condition, the ID of the
+/// argument that lists the directories, and the flags.
 const FOR_ENCRYPTED: [(&str, &str, &str, &str); 3] = [
     ("dump", "", "directories", "key-ring=rings"),
     ("restore-topic", "", "backups", "key-ring=rings"),
@@ -96,8 +96,9 @@ pub(super) fn warn_of_unused(mut matches: &ArgMatches) {
     }
 }
 
-/// The broker's flags are accepted before and after any of its commands, but some commands read no broker settings.
-/// For a client among those, a `--config` file that names a cluster is its client properties file.
+/// Handles the broker's flags, which are accepted before and after any of its commands, although some commands read no
+/// broker settings. If such a command is a client, a `--config` file that specifies a cluster is used as its client
+/// properties file.
 pub(super) fn settle_broker_flags(cli: &Cli) {
     let client = match &cli.command {
         Some(Command::Redrive(redrive)) => Some(&redrive.client),
@@ -144,7 +145,7 @@ fn warn_of_given(matches: &ArgMatches, flags: &str, context: &str) {
     }
 }
 
-/// A condition in words, such as "with --tombstones and without --key-separator".
+/// Describes a condition in words, such as "with --tombstones and without --key-separator".
 fn context(command: &str, condition: &str) -> String {
     let given: Vec<&str> = condition.split_whitespace().filter(|word| !word.starts_with('!')).collect();
     let absent: Vec<&str> = condition.split_whitespace().filter_map(|word| word.strip_prefix('!')).collect();

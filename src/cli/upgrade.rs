@@ -76,7 +76,7 @@ impl UpgradeArgs {
     }
 }
 
-/// Updates `status`, and returns what to tell the operator.
+/// Finalizes the upgrade, updates `status`, and returns the message for the operator.
 async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: bool) -> Result<String, String> {
     let level = status.latest_level;
     if status.finalized {

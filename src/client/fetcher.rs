@@ -138,7 +138,7 @@ impl KafkaClient {
             .with_isolation_level(visible as i8)
             .with_session_epoch(-1)
             .with_topics(topics.collect());
-        self.ask_leader(leader, request, names, FETCH_VERSIONS, fetched).await
+        self.query_leader(leader, request, names, FETCH_VERSIONS, fetched).await
     }
 
     /// The log start offset of a partition, and its last stable offset.

@@ -65,7 +65,7 @@ impl KafkaClient {
             let (led, mut results) = self.leaders_of(partitions).await;
             let mut requested = Vec::new();
             for (leader, names) in led {
-                requested.push(self.ask_leader(leader, request(&names), names, versions.clone(), &read));
+                requested.push(self.query_leader(leader, request(&names), names, versions.clone(), &read));
             }
             for answered in join_all(requested).await {
                 results.extend(answered);
@@ -110,7 +110,7 @@ impl KafkaClient {
     }
 
     /// Sends a request about `partitions` to their leader, once. After a retriable error the leader is looked up again.
-    pub(crate) async fn ask_leader<Q: Request, T>(
+    pub(crate) async fn query_leader<Q: Request, T>(
         &self,
         leader: BrokerAddress,
         request: Q,

@@ -159,7 +159,8 @@ impl MetadataCache {
         topics: &[&str],
         timeout: Duration,
     ) -> Result<BTreeMap<PartitionIndex, BrokerId>, ClientError> {
-        let (requested, response) = self.ask(METADATA_VERSIONS, &metadata_request(Some(topics)), timeout).await?;
+        let (requested, response) =
+            self.send_to_any(METADATA_VERSIONS, &metadata_request(Some(topics)), timeout).await?;
         let mut cached = self.cached.lock();
         let brokers = response.brokers.iter();
         let brokers = brokers.map(|it| (BrokerId(it.node_id.0), advertised(it.node_id.0, &it.host, it.port)));
@@ -197,7 +198,7 @@ impl MetadataCache {
             true => request.with_key(text(key)),
             false => request.with_coordinator_keys(vec![text(key)]),
         };
-        let (broker, response) = self.ask(versions, &request, timeout).await?;
+        let (broker, response) = self.send_to_any(versions, &request, timeout).await?;
         let (code, coordinator) = match response.coordinators.first() {
             Some(found) => (found.error_code, advertised(found.node_id.0, &found.host, found.port)),
             None => (response.error_code, advertised(response.node_id.0, &response.host, response.port)),
@@ -208,7 +209,7 @@ impl MetadataCache {
     }
 
     /// Sends a request to any broker, once. Returns that broker and its response.
-    async fn ask<Q: Request>(
+    async fn send_to_any<Q: Request>(
         &self,
         versions: RangeInclusive<i16>,
         request: &Q,

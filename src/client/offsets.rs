@@ -29,7 +29,7 @@ impl KafkaClient {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<CommittedOffset, ClientError> {
-        fetch_offset(self, group, (topic, partition), false).await
+        fetch_offset(self, group, topic, partition, false).await
     }
 
     /// Commits offsets, without leader epochs, for a group that has no members. They are kept for `retention`, or else
@@ -73,7 +73,8 @@ impl KafkaClient {
 pub(crate) async fn fetch_offset(
     client: &KafkaClient,
     group: &str,
-    (topic, partition): (&str, PartitionIndex),
+    topic: &str,
+    partition: PartitionIndex,
     is_stable: bool,
 ) -> Result<CommittedOffset, ClientError> {
     let requested = OffsetFetchRequestTopic::default().with_name(text(topic).into());

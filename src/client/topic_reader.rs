@@ -77,7 +77,7 @@ pub struct TopicReader {
     watch_at: Option<Instant>,
     has_warned: bool,
     /// Events from the last response that the caller has not taken yet.
-    news: VecDeque<ReaderChanges>,
+    changes: VecDeque<ReaderChanges>,
 }
 
 struct ReadPlace {
@@ -149,7 +149,7 @@ impl TopicReader {
             requests: FuturesUnordered::new(),
             watch_at: Some(client.env().now()),
             has_warned: false,
-            news: VecDeque::new(),
+            changes: VecDeque::new(),
         }
     }
 
@@ -158,8 +158,8 @@ impl TopicReader {
     pub async fn news(&mut self) -> Result<Option<ReaderChanges>, ClientError> {
         loop {
             self.start_requests();
-            if !self.news.is_empty() || (self.places.is_empty() && self.growth.is_none()) {
-                return Ok(self.news.pop_front());
+            if !self.changes.is_empty() || (self.places.is_empty() && self.growth.is_none()) {
+                return Ok(self.changes.pop_front());
             }
             let env = self.client.env();
             let reply = tokio::select! {
@@ -242,7 +242,7 @@ impl TopicReader {
                     if offset < from && place.range.end.is_some() {
                         return Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why });
                     } else if from > 0 && offset != from {
-                        self.news.push_back(ReaderChanges::Warning(format!("{why}; continuing at offset {offset}")));
+                        self.changes.push_back(ReaderChanges::Warning(format!("{why}; continuing at offset {offset}")));
                     }
                     place.range.next = offset;
                 }
@@ -256,7 +256,7 @@ impl TopicReader {
                 self.places.remove(&name);
             }
         }
-        self.news.extend((!runs.is_empty()).then_some(ReaderChanges::Records(runs)));
+        self.changes.extend((!runs.is_empty()).then_some(ReaderChanges::Records(runs)));
         Ok(())
     }
 
@@ -283,7 +283,7 @@ impl TopicReader {
         self.watch_at = Some(now + if is_unled { REPAIR_INTERVAL } else { interval });
         let trouble = self.trouble(WARN_AFTER);
         if !std::mem::replace(&mut self.has_warned, trouble.is_some()) {
-            self.news.extend(trouble.map(|why| ReaderChanges::Warning(format!("{why}; retrying"))));
+            self.changes.extend(trouble.map(|why| ReaderChanges::Warning(format!("{why}; retrying"))));
         }
         Ok(())
     }
@@ -315,7 +315,7 @@ impl TopicReader {
         } else if is_new {
             self.places.retain(|place, _| place.topic != name || (place.partition as usize) < topic.partitions.len());
             self.places.range_mut(all.clone()).for_each(|(_, place)| *place = ReadPlace::new(ReadRange::ALL));
-            self.news
+            self.changes
                 .push_back(ReaderChanges::Warning(format!("topic {name} was recreated; reading from the beginning")));
         }
         for partition in &topic.partitions {

@@ -178,7 +178,7 @@ pub async fn stable_offset(
     group: &str,
     name: &PartitionName,
 ) -> Result<CommittedOffset, ClientError> {
-    fetch_offset(&client.with_retries(UNTIL_STABLE), group, (&name.topic, name.partition), true).await
+    fetch_offset(&client.with_retries(UNTIL_STABLE), group, &name.topic, name.partition, true).await
 }
 
 /// Returns the offset at which `epoch` and earlier epochs end in the leader's log, or `None` if the leader does not

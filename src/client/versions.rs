@@ -86,7 +86,7 @@ impl Negotiator {
     }
 
     /// Sends the body of an admin request to one broker, once, if that broker supports the private API.
-    pub(crate) async fn inquire(
+    pub(crate) async fn send_admin_request(
         &self,
         broker: &BrokerAddress,
         body: Bytes,

@@ -60,7 +60,7 @@ impl Console {
         })
     }
 
-    async fn respond(&self, mut request: SiteRequest) -> WebResponse {
+    async fn handle(&self, mut request: SiteRequest) -> WebResponse {
         if request.method == Method::HEAD {
             // hyper omits the body from the response.
             request.method = Method::GET;
@@ -70,8 +70,8 @@ impl Console {
             return assets::asset(name).unwrap_or_else(|| secured(WebResponse::empty(404)));
         }
         let response = match request.caller.caller.clone() {
-            _ if login::has_route(&request) => login::answer(request).await,
-            None => login::ask_for(&request),
+            _ if login::has_route(&request) => login::respond(request).await,
+            None => login::require_login(&request),
             Some(caller) => self.visit(request, caller).await,
         };
         secured(response)
@@ -128,8 +128,8 @@ impl Console {
 }
 
 impl WebSite for Console {
-    fn answer(self: Arc<Self>, request: SiteRequest) -> BoxFuture<'static, WebResponse> {
-        Box::pin(async move { self.respond(request).await })
+    fn respond(self: Arc<Self>, request: SiteRequest) -> BoxFuture<'static, WebResponse> {
+        Box::pin(async move { self.handle(request).await })
     }
 
     /// Responds in plain text, because requests for an HTML page's assets would be rejected too.

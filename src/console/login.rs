@@ -19,10 +19,10 @@ pub(crate) fn has_route(request: &SiteRequest) -> bool {
     matches!(&request.path[..], [name] if ["login", "logout", "oidc-login", "oidc"].contains(&name.as_str()))
 }
 
-pub(crate) async fn answer(mut request: SiteRequest) -> WebResponse {
+pub(crate) async fn respond(mut request: SiteRequest) -> WebResponse {
     let next = own_path(request.query.get("next").unwrap_or_default());
     let there = format!("{}{next}", request.caller.root);
-    let answered = match (request.method.as_str(), request.path[0].as_str()) {
+    let outcome = match (request.method.as_str(), request.path[0].as_str()) {
         ("GET", "login") if request.caller.caller.is_some() => Ok(see_other(&there)),
         ("GET", "login") => Ok(page(&request, &next, "", None)),
         ("POST", "login") => return log_in(&mut request, &next).await,
@@ -44,11 +44,11 @@ pub(crate) async fn answer(mut request: SiteRequest) -> WebResponse {
         }),
         _ => Err(WebError::new(405, "HTTP 405 Method Not Allowed")),
     };
-    answered.unwrap_or_else(|refused| page(&request, &next, "", Some(&refused)))
+    outcome.unwrap_or_else(|refused| page(&request, &next, "", Some(&refused)))
 }
 
 /// Responds to an unauthenticated request for a page that requires a login.
-pub(crate) fn ask_for(request: &SiteRequest) -> WebResponse {
+pub(crate) fn require_login(request: &SiteRequest) -> WebResponse {
     let is_get = request.method == Method::GET;
     let next = if is_get { Link::of_request("", request).to_string() } else { String::new() };
     let is_page = request.header("accept").is_some_and(|types| types.contains("text/html") && !types.contains(UPDATES));

@@ -79,11 +79,11 @@ async fn loaded<S: Shard>(golden: &str, topic: &str) -> S {
     load(&*journal, S::default()).await.unwrap_or_else(|failure| panic!("{topic}: {failure}"))
 }
 
-fn ask<S: Shard, R: TypedRequest<S>>(shard: &S, request: R) -> R::Answer {
-    ask_in(&ClusterImage::default(), shard, request)
+fn query<S: Shard, R: TypedRequest<S>>(shard: &S, request: R) -> R::Answer {
+    query_in(&ClusterImage::default(), shard, request)
 }
 
-fn ask_in<S: Shard, R: TypedRequest<S>>(image: &ClusterImage, shard: &S, request: R) -> R::Answer {
+fn query_in<S: Shard, R: TypedRequest<S>>(image: &ClusterImage, shard: &S, request: R) -> R::Answer {
     let config = Config::load(Sources::default()).unwrap().config;
     let context = DecisionContext { now: START_MS, image, config: &config };
     R::answer(shard.decide(&context, request.into_request(), 1).answers.remove(0).1.unwrap())
@@ -92,7 +92,7 @@ fn ask_in<S: Shard, R: TypedRequest<S>>(image: &ClusterImage, shard: &S, request
 /// What the clients of `Scenario.java` have left.
 async fn check_scenario(golden: &str) {
     let groups: GroupShard = loaded(golden, CONSUMER_OFFSETS).await;
-    let listed = ask(&groups, ListGroups { states: Vec::new(), types: Vec::new() });
+    let listed = query(&groups, ListGroups { states: Vec::new(), types: Vec::new() });
     let listed = listed.iter().map(|one| format!("{} {:?} {}", one.group, one.group_type, one.state.name()));
     let expected = "classic Classic Stable, consumer Consumer Stable, left Consumer Empty, mixed Consumer Stable, \
                     share Share Stable, streams Streams Stable, teller Classic Empty";
@@ -100,7 +100,7 @@ async fn check_scenario(golden: &str) {
 
     let mut members = Vec::new();
     for group in ["consumer", "mixed"] {
-        for member in ask(&groups, DescribeConsumerGroup(group.into())).unwrap().members {
+        for member in query(&groups, DescribeConsumerGroup(group.into())).unwrap().members {
             let facts = &member.facts;
             assert_eq!((&member.assigned, member.assigned[0].1.len()), (&member.target, 1), "{member:?}");
             assert_eq!(facts.classic.0.is_some(), facts.client_id.starts_with("classic"), "{member:?}");
@@ -111,28 +111,28 @@ async fn check_scenario(golden: &str) {
     members.sort();
     let expected = r#"classic4 None ["orders"], consumer1 Some("static") ["orders"], consumer2 None []ord.*, "#;
     assert_eq!(members.join(", "), format!(r#"{expected}consumer3 None ["orders"]"#));
-    assert_eq!(&*ask(&groups, DescribeGroup("classic".into())).unwrap().members[0].client_id, "classic0");
-    assert_eq!(ask(&groups, DescribeShareGroup("share".into())).unwrap().members.len(), 1);
-    let streams = ask(&groups, DescribeStreamsGroup("streams".into())).unwrap();
+    assert_eq!(&*query(&groups, DescribeGroup("classic".into())).unwrap().members[0].client_id, "classic0");
+    assert_eq!(query(&groups, DescribeShareGroup("share".into())).unwrap().members.len(), 1);
+    let streams = query(&groups, DescribeStreamsGroup("streams".into())).unwrap();
     assert_eq!(&*streams.topology.unwrap().subtopologies[0].sources[0], "orders");
     assert_eq!(streams.members[0].facts.endpoint.0.as_ref().map(|endpoint| endpoint.port), Some(9));
     for (group, offset) in [("teller", 1), ("classic", 3), ("left", 4)] {
         let fetched =
-            ask(&groups, FetchOffsets { group: group.into(), topics: None, require_stable: true, member: None });
+            query(&groups, FetchOffsets { group: group.into(), topics: None, require_stable: true, member: None });
         assert_eq!(fetched[0].partitions[0].offset, offset, "{group}");
     }
 
     let transactions: TransactionShard = loaded(golden, TRANSACTION_STATE).await;
-    let teller = ask(&transactions, DescribeTransaction("teller".into())).unwrap();
+    let teller = query(&transactions, DescribeTransaction("teller".into())).unwrap();
     assert_eq!((teller.state.name(), teller.producer.epoch, teller.timeout_ms), ("CompleteCommit", 3, 60_000));
 
     let shares: ShareStateShard = loaded(golden, SHARE_GROUP_STATE).await;
-    let shared = ask(&groups, ListSharedPartitions("share".into()));
+    let shared = query(&groups, ListSharedPartitions("share".into()));
     let key = SharePartitionKey::new(&"share".into(), shared[0].id);
     let image = ClusterImage::default().replay(&[
         MetadataRecord::Topic { id: key.topic, name: "orders".to_owned() },
         MetadataRecord::Partition { topic: key.topic, index: 0, registration: PartitionRegistration::default() },
     ]);
-    let summary = ask_in(&image, &shares, SummarizeShareState { key });
+    let summary = query_in(&image, &shares, SummarizeShareState { key });
     assert!(shared.len() == 2 && summary.start + i64::from(summary.complete_count) > 0, "{summary:?}");
 }

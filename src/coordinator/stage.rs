@@ -57,7 +57,7 @@ pub struct Stage<S: Scripted> {
     journal: Vec<Entered<S::Record>>,
     last_id: RequestId,
     /// The verbs of requests that have no response yet.
-    unanswered: BTreeMap<RequestId, String>,
+    pending: BTreeMap<RequestId, String>,
     said: Vec<String>,
 }
 
@@ -72,7 +72,7 @@ impl<S: Scripted> Stage<S> {
             timers: BTreeMap::new(),
             journal: Vec::new(),
             last_id: 0,
-            unanswered: BTreeMap::new(),
+            pending: BTreeMap::new(),
             said: Vec::new(),
         };
         S::set_up(&mut stage);
@@ -95,7 +95,7 @@ impl<S: Scripted> Stage<S> {
     pub fn reload(&mut self) {
         self.shard = self.replayed();
         self.shard.begin(self.now);
-        self.unanswered.clear();
+        self.pending.clear();
         self.timers.clear();
         self.change_timers(self.shard.loaded(&self.context()));
     }
@@ -119,7 +119,7 @@ impl<S: Scripted> Stage<S> {
             self.shard.adopt(next);
         }
         for (id, response) in decision.answers {
-            let verb = self.unanswered.remove(&id).expect("a request is answered once");
+            let verb = self.pending.remove(&id).expect("a request is answered once");
             self.said.push(S::show_response(id, &verb, response));
         }
         self.change_timers(decision.timers);
@@ -136,7 +136,7 @@ impl<S: Scripted> Stage<S> {
             _ if S::play(self, &words) => {}
             verb => {
                 self.last_id += 1;
-                self.unanswered.insert(self.last_id, verb.to_owned());
+                self.pending.insert(self.last_id, verb.to_owned());
                 let decision = self.shard.decide(&self.context(), S::request(&words), self.last_id);
                 self.apply(decision);
             }

@@ -153,7 +153,7 @@ impl Delivery {
                 let (batches, next) = fetched?;
                 let now_ms = self.env().wall_ms();
                 let delay_ms = self.route.borrow().delay_ms;
-                let scan = move || schedule.scan((&batches, next), delay_ms, now_ms).map(|()| schedule);
+                let scan = move || schedule.scan(&batches, next, delay_ms, now_ms).map(|()| schedule);
                 (schedule, fetching) = (self.env().blocking(scan).await?, None);
             }
         }

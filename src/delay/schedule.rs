@@ -136,7 +136,8 @@ impl Schedule {
     /// allows.
     pub fn scan(
         &mut self,
-        (batches, next): (&[(BatchHeader, Bytes)], Offset),
+        batches: &[(BatchHeader, Bytes)],
+        next: Offset,
         delay_ms: i64,
         now_ms: WallMillis,
     ) -> Result<(), String> {

@@ -24,13 +24,13 @@ pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevClu
     let tasks = env.clone();
     let cluster = Arc::clone(cluster);
     let respond = move |request| {
-        let answering = tasks.spawn(answer(Arc::clone(&cluster), request));
-        Box::pin(async move { answering.await.unwrap_or_else(|_| refusal(503, "shutting down")) }) as _
+        let responding = tasks.spawn(handle_request(Arc::clone(&cluster), request));
+        Box::pin(async move { responding.await.unwrap_or_else(|_| refusal(503, "shutting down")) }) as _
     };
     ottla_web::serve_plain(env.clone(), listener, Arc::new(respond))
 }
 
-async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebResponse {
+async fn handle_request(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebResponse {
     if !is_of_local_program(&request) {
         return refusal(
             403,

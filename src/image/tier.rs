@@ -304,7 +304,7 @@ impl TierManifest {
                 }
             }
             IndexRecord::Span { id, start, span } => self.set_span(*id, *start, span.clone())?,
-            IndexRecord::PackSearched { id, order: job } => {
+            IndexRecord::PackSearched { id, job } => {
                 self.packs.get_mut(id).ok_or_else(|| format!("data object {id} does not exist"))?.order = *job;
             }
         }

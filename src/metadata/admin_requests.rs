@@ -52,7 +52,7 @@ impl QuorumRequest {
             return Some(state);
         }
         let (_, address) = self.metadata.active_controller()?;
-        self.ask(address, timeout).await.ok()?
+        self.query(address, timeout).await.ok()?
     }
 
     /// Queries every known controller. The result is `None` for a controller that is not the leader.
@@ -63,10 +63,10 @@ impl QuorumRequest {
             known.extend(quorum.member_addresses());
         }
         self.peers.lock().retain(|address, _| known.contains(address));
-        join_all(known.into_iter().map(|address| self.ask(address, timeout))).await
+        join_all(known.into_iter().map(|address| self.query(address, timeout))).await
     }
 
-    async fn ask(&self, address: Address, timeout: Duration) -> Result<Option<QuorumState>, Unreached> {
+    async fn query(&self, address: Address, timeout: Duration) -> Result<Option<QuorumState>, Unreached> {
         let connect = |address: &Address| self.metadata.connector.peer(address.clone(), "ottla-health");
         let peer = self.peers.lock().entry(address).or_insert_with_key(connect).clone();
         let topic = TopicData::default()
@@ -117,12 +117,12 @@ impl Metadata {
 /// Extracts the quorum state from a response, without the addresses of its nodes.
 fn state(response: &DescribeQuorumResponse) -> Option<QuorumState> {
     let partition = response.topics.first()?.partitions.first().filter(|partition| partition.error_code == 0)?;
-    let replica = |told: &ReplicaState| QuorumReplica {
-        id: BrokerId(told.replica_id.0),
-        directory: told.replica_directory_id.into(),
-        log_end: told.log_end_offset,
-        fetched_ms: told.last_fetch_timestamp,
-        caught_up_ms: told.last_caught_up_timestamp,
+    let replica = |reported: &ReplicaState| QuorumReplica {
+        id: BrokerId(reported.replica_id.0),
+        directory: reported.replica_directory_id.into(),
+        log_end: reported.log_end_offset,
+        fetched_ms: reported.last_fetch_timestamp,
+        caught_up_ms: reported.last_caught_up_timestamp,
     };
     Some(QuorumState {
         leader: BrokerId(partition.leader_id.0),

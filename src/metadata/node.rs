@@ -286,7 +286,7 @@ impl Metadata {
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {
             _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.handle_private_request(&body).await),
-            NodeRole::Controller { quorum, .. } => Ok(quorum.answer(body).await),
+            NodeRole::Controller { quorum, .. } => Ok(quorum.respond(body).await),
             NodeRole::Observer { .. } => Err(not_controller()),
         }
     }

@@ -210,7 +210,7 @@ impl Metadata {
                 Ok(PrivateResponse::Noted)
             }
             PrivateRequest::AdminRequest(query) => {
-                let report = tasks.balancer.answer(env, || self.image(), query).await;
+                let report = tasks.balancer.respond(env, || self.image(), query).await;
                 Ok(PrivateResponse::Report(Box::new(report.ok_or_else(not_controller)?)))
             }
             PrivateRequest::Tier(change) => {

@@ -190,7 +190,7 @@ async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&
     let source = settings.client();
     let env = &parts.env;
     let ask = async {
-        let view = SourceView::ask(&source, topics).await?;
+        let view = SourceView::query(&source, topics).await?;
         view.check_other_cluster(parts, &source).await.map(|()| view)
     };
     let view = env.timeout(SOURCE_TIMEOUT, ask).await;

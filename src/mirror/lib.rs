@@ -86,7 +86,7 @@ impl Mirrors {
         let image = self.parts.metadata.image();
         let facts = |(name, definition)| {
             let status = self.running.lock().get(name).map(|running| running.status.clone()).unwrap_or_default();
-            report::mirror(&self.parts, &image, (name, definition), &status)
+            report::mirror(&self.parts, &image, name, definition, &status)
         };
         MirrorsReport {
             metadata_offset: image.index.next_offset,

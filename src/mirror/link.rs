@@ -57,7 +57,7 @@ pub struct MirrorStatus {
 /// The outcome of the last round of syncing.
 #[derive(Clone, Default)]
 pub struct SyncStatus {
-    pub answered: Option<Instant>,
+    pub last_response: Option<Instant>,
     pub groups: usize,
     /// The notices, grouped by area.
     pub notices: BTreeMap<&'static str, Vec<MirrorNotice>>,

@@ -19,7 +19,8 @@ const NOTICES_MAX: usize = 1000;
 pub fn mirror(
     parts: &MirrorParts,
     image: &ClusterImage,
-    (name, definition): (&str, MirrorDefinition),
+    name: &str,
+    definition: MirrorDefinition,
     status: &MirrorStatus,
 ) -> MirrorDetails {
     let config = parts.config.load_full();
@@ -48,7 +49,7 @@ pub fn mirror(
         MirroredTopicStatus { name, state: note.state, is_forced: note.is_forced, failback, partitions }
     };
     let sync = |sync: SyncStatus| MirrorSyncStatus {
-        answered_ms: sync.answered.map(|at| (parts.env.now() - at).as_millis() as u64),
+        answered_ms: sync.last_response.map(|at| (parts.env.now() - at).as_millis() as u64),
         groups: sync.groups,
         notices: sync.notices.into_values().flatten().take(NOTICES_MAX).collect(),
         stop_waits_for: sync.stop_waits_for,
@@ -74,10 +75,11 @@ fn progress(
     let partition = parts.partitions.hosted(id).ok()?;
     let (offsets, _) = partition.offsets().ok().zip(partition.mirrored_epoch())?;
     let known = status.partitions.lock().get(&id).cloned();
-    let told = known.map(|progress| progress.lock().told(offsets.high_watermark, parts.env.now()));
-    let told = told.unwrap_or_else(|| MirrorProgress { error: status.unusable.lock().clone(), ..Default::default() });
+    let reported = known.map(|progress| progress.lock().report(offsets.high_watermark, parts.env.now()));
+    let reported =
+        reported.unwrap_or_else(|| MirrorProgress { error: status.unusable.lock().clone(), ..Default::default() });
     let open_transaction = Some(offsets.last_stable).filter(|stable| *stable < offsets.high_watermark);
     let expiring = settings.and_then(|settings| retention_forecast(&partition, settings));
     let expiring = expiring.map(|(offsets, [by_time, by_size])| RetentionForecast { offsets, by_time, by_size });
-    Some(MirrorProgress { high_watermark: offsets.high_watermark, open_transaction, expiring, ..told })
+    Some(MirrorProgress { high_watermark: offsets.high_watermark, open_transaction, expiring, ..reported })
 }

@@ -35,7 +35,7 @@ pub struct ViewedTopic {
 
 impl SourceView {
     /// Requests the metadata of `topics` or, if `None`, of all topics that the mirror's principal may describe.
-    pub async fn ask(source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
+    pub async fn query(source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
         let response = source.metadata(topics).await?;
         let brokers = response.brokers.iter().map(|broker| {
             let address = Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) };
@@ -48,7 +48,7 @@ impl SourceView {
 
     /// Like `ask`, but fails unless the response comes from the mirror's source cluster.
     pub async fn of(link: &MirrorLink, source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
-        let view = SourceView::ask(source, topics).await?;
+        let view = SourceView::query(source, topics).await?;
         if view.cluster_id != link.cluster_id {
             let found = &view.cluster_id;
             let wanted = &link.cluster_id;

@@ -55,7 +55,7 @@ impl Collector {
         let env = self.services.env.clone();
         // If the image has changed, this scans all partitions.
         let report = env.blocking(move || NodeReport {
-            own: self.facts(disks),
+            own: self.diagnostics(disks),
             history,
             cluster: self.health.cluster_survey(),
             quorum: self.health.quorum_diagnostics(),
@@ -64,7 +64,7 @@ impl Collector {
         report.await
     }
 
-    fn facts(&self, disks: Vec<DiskStatus>) -> NodeDiagnostics {
+    fn diagnostics(&self, disks: Vec<DiskStatus>) -> NodeDiagnostics {
         let conditions = self.health.findings().into_iter().map(|finding| NodeCondition {
             name: finding.condition.name.into(),
             text: finding.condition.text.into(),

@@ -156,14 +156,14 @@ impl RequestReader<'_> {
                 DispatchOutcome::Now(response) => PendingResponse::Now(response),
                 DispatchOutcome::Later(response) => PendingResponse::Later(response),
                 DispatchOutcome::Last(response) => {
-                    self.backlog.push(PendingReply { answer: PendingResponse::Later(response), charge });
+                    self.backlog.push(PendingReply { response: PendingResponse::Later(response), charge });
                     return ReadEnd::Done;
                 }
                 DispatchOutcome::Silent => continue,
                 DispatchOutcome::Close => return ReadEnd::Done,
             };
             take_retained_bytes(self.connection).into_iter().for_each(|bytes| charge.lower_to(bytes));
-            self.backlog.push(PendingReply { answer: reply, charge });
+            self.backlog.push(PendingReply { response: reply, charge });
         }
     }
 

@@ -27,7 +27,7 @@ const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 
 /// A reply in the queue. Its request's memory stays charged until the response has been written.
 pub(super) struct PendingReply {
-    pub answer: PendingResponse,
+    pub response: PendingResponse,
     pub charge: Charge,
 }
 
@@ -88,7 +88,7 @@ impl ReplyQueue {
     }
 
     pub(super) fn push(&self, reply: PendingReply) {
-        self.bytes.fetch_add(reply.answer.finished_bytes(), Relaxed);
+        self.bytes.fetch_add(reply.response.finished_bytes(), Relaxed);
         self.pushed.fetch_add(1, Relaxed);
         self.queued.lock().push_back(reply);
     }

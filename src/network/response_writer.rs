@@ -54,7 +54,7 @@ impl ResponseWriter<'_> {
         let mut ready = ReadyResponses::default();
         let mut closing = false;
         while !closing {
-            let Some(PendingReply { answer: reply, charge }) = (match head.take() {
+            let Some(PendingReply { response: reply, charge }) = (match head.take() {
                 Some(pending) => Some(pending),
                 None => self.backlog.next().await,
             }) else {
@@ -64,7 +64,7 @@ impl ResponseWriter<'_> {
             let Some(response) = self.response(reply, &charge).await else { break };
             ready.push(response, charge);
             while !ready.is_full() {
-                let Some(PendingReply { answer: reply, charge }) = self.backlog.take() else { break };
+                let Some(PendingReply { response: reply, charge }) = self.backlog.take() else { break };
                 let bytes = reply.finished_bytes();
                 match reply.ready() {
                     Ok(Some(response)) => ready.push(response, charge),
@@ -73,7 +73,7 @@ impl ResponseWriter<'_> {
                         break;
                     }
                     Err(reply) => {
-                        head = Some(PendingReply { answer: reply, charge });
+                        head = Some(PendingReply { response: reply, charge });
                         break;
                     }
                 }

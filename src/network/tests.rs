@@ -168,7 +168,7 @@ fn limits() -> NetworkLimits {
     }
 }
 
-fn answer(bytes: &[u8]) -> Response {
+fn response_of(bytes: &[u8]) -> Response {
     let to = ResponseTo { api_key: 3, version: 0, correlation_id: 0 };
     Response::with_body(to, Body::from_parts(vec![Bytes::copy_from_slice(bytes)])).unwrap()
 }
@@ -205,20 +205,20 @@ impl Script {
             "silent" => DispatchOutcome::Silent,
             "close" => DispatchOutcome::Close,
             "panic" => panic!("asked to"),
-            "big" => DispatchOutcome::Now(answer(&vec![7; number])),
+            "big" => DispatchOutcome::Now(response_of(&vec![7; number])),
             "sleep" => {
                 self.env.sleep(Duration::from_millis(number as u64)).await;
-                DispatchOutcome::Now(answer(text.as_bytes()))
+                DispatchOutcome::Now(response_of(text.as_bytes()))
             }
             "throttle" => {
                 connection.throttled_until.extend(self.env.now() + Duration::from_millis(number as u64));
-                DispatchOutcome::Now(answer(text.as_bytes()))
+                DispatchOutcome::Now(response_of(text.as_bytes()))
             }
             "park" => DispatchOutcome::Later(Box::pin(async move {
                 self.parked.acquire().await.unwrap().forget();
-                (number == 0).then(|| answer(text.as_bytes()))
+                (number == 0).then(|| response_of(text.as_bytes()))
             })),
-            _ => DispatchOutcome::Now(answer(text.as_bytes())),
+            _ => DispatchOutcome::Now(response_of(text.as_bytes())),
         }
     }
 }
@@ -278,8 +278,8 @@ impl Client {
         self.stream.write_all(&[&(frame.len() as i32).to_be_bytes()[..], frame].concat()).await.unwrap();
     }
 
-    /// The body of the next answer; `None` if the connection is closed.
-    async fn answer(&mut self) -> Option<Vec<u8>> {
+    /// The body of the next response; `None` if the connection is closed.
+    async fn next_response(&mut self) -> Option<Vec<u8>> {
         let mut size = [0; 4];
         self.env.timeout(AN_HOUR, self.stream.read_exact(&mut size)).await.expect("an answer or the end").ok()?;
         let mut frame = vec![0; u32::from_be_bytes(size) as usize];
@@ -287,9 +287,9 @@ impl Client {
         Some(frame.split_off(4))
     }
 
-    async fn ask(&mut self, frame: &str) -> Option<String> {
+    async fn request(&mut self, frame: &str) -> Option<String> {
         self.send(frame.as_bytes()).await;
-        self.answer().await.map(|body| String::from_utf8(body).unwrap())
+        self.next_response().await.map(|body| String::from_utf8(body).unwrap())
     }
 }
 
@@ -304,7 +304,7 @@ async fn answers_come_in_the_order_of_requests() {
     assert_eq!(world.handled(), 6, "what is parked does not keep the next from being handled");
     world.parked.add_permits(2);
     for expected in ["park", "now 1", "sleep 5", "park", "now 2"] {
-        assert_eq!(client.answer().await.as_deref(), Some(expected.as_bytes()));
+        assert_eq!(client.next_response().await.as_deref(), Some(expected.as_bytes()));
     }
     let stats = world.listener();
     assert_eq!((stats.requests.value(), stats.responses.value()), (6, 5));
@@ -322,9 +322,9 @@ async fn a_close_comes_after_the_answers_before_it() {
         }
         world.settle().await;
         world.parked.add_permits(2);
-        assert_eq!(client.answer().await.as_deref(), Some(&b"park"[..]));
-        assert_eq!(client.answer().await.as_deref(), Some(&b"now"[..]));
-        assert_eq!(client.answer().await, None);
+        assert_eq!(client.next_response().await.as_deref(), Some(&b"park"[..]));
+        assert_eq!(client.next_response().await.as_deref(), Some(&b"now"[..]));
+        assert_eq!(client.next_response().await, None);
         world.parked.forget_permits(2);
     }
     assert_eq!(world.listener().open.value(), 0);
@@ -338,8 +338,8 @@ async fn a_client_that_stops_sending_still_gets_its_answers() {
     client.stream.shutdown().await.unwrap();
     world.settle().await;
     world.parked.add_permits(1);
-    assert_eq!(client.answer().await.as_deref(), Some(&b"park"[..]));
-    assert_eq!(client.answer().await, None);
+    assert_eq!(client.next_response().await.as_deref(), Some(&b"park"[..]));
+    assert_eq!(client.next_response().await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -347,9 +347,9 @@ async fn a_panic_ends_its_connection_only() {
     let world = world(limits()).await;
     let mut one = world.client().await;
     let mut other = world.client().await;
-    assert_eq!(other.ask("now").await.as_deref(), Some("now"));
-    assert_eq!(one.ask("panic").await, None);
-    assert_eq!(other.ask("now").await.as_deref(), Some("now"));
+    assert_eq!(other.request("now").await.as_deref(), Some("now"));
+    assert_eq!(one.request("panic").await, None);
+    assert_eq!(other.request("now").await.as_deref(), Some("now"));
     let stats = world.listener();
     assert_eq!((stats.panicked.value(), stats.open.value(), stats.closed.value()), (1, 1, 1));
 }
@@ -365,7 +365,7 @@ async fn a_client_that_does_not_read_is_not_read() {
     // One is being written, and 1 MiB is queued behind it.
     assert!(world.handled() <= 5, "{} were handled", world.handled());
     for _ in 0..100 {
-        assert_eq!(client.answer().await.unwrap().len(), 600_000);
+        assert_eq!(client.next_response().await.unwrap().len(), 600_000);
     }
     for _ in 0..100 {
         client.send(b"park").await;
@@ -374,7 +374,7 @@ async fn a_client_that_does_not_read_is_not_read() {
     assert!(world.handled() <= 100 + 34, "{} were handled", world.handled());
     world.parked.add_permits(100);
     for _ in 0..100 {
-        assert!(client.answer().await.is_some());
+        assert!(client.next_response().await.is_some());
     }
 }
 
@@ -390,7 +390,8 @@ async fn a_long_pipeline_of_mixed_requests_never_stalls() {
     for request in requests.into_iter().filter(|request| *request != "silent") {
         world.parked.add_permits(usize::from(request == "park"));
         // Sooner than the idle timeout, which would wake a connection that has stalled.
-        let response = world.env.timeout(Duration::from_secs(10), client.answer()).await.expect("an answer").unwrap();
+        let response =
+            world.env.timeout(Duration::from_secs(10), client.next_response()).await.expect("an answer").unwrap();
         assert!(if request.starts_with("big") { response.len() == 400_000 } else { response == request.as_bytes() });
     }
 }
@@ -404,15 +405,15 @@ async fn idle_connections_are_closed_and_waiting_ones_are_not() {
     waiting.send(b"park").await;
     stuck.stream.write_all(&[0, 0, 0, 9, 1]).await.unwrap();
     let start = world.env.now();
-    assert_eq!(idle.answer().await, None);
-    assert_eq!(stuck.answer().await, None);
+    assert_eq!(idle.next_response().await, None);
+    assert_eq!(stuck.next_response().await, None);
     assert_eq!((world.env.now() - start).as_secs(), 600);
     world.env.sleep(Duration::from_secs(700)).await;
     world.parked.add_permits(1);
-    assert_eq!(waiting.answer().await.as_deref(), Some(&b"park"[..]));
+    assert_eq!(waiting.next_response().await.as_deref(), Some(&b"park"[..]));
     assert_eq!(world.listener().idle_closed.value(), 2);
     world.env.sleep(Duration::from_secs(590)).await;
-    assert_eq!(waiting.ask("now").await.as_deref(), Some("now"), "it was idle for less than the limit");
+    assert_eq!(waiting.request("now").await.as_deref(), Some("now"), "it was idle for less than the limit");
     drop(waiting);
     // One that never reads what it asked for.
     let mut deaf = world.client().await;
@@ -428,8 +429,8 @@ async fn frames_that_are_too_large_close() {
         let mut client = world.client().await;
         client.send(b"now").await;
         client.stream.write_all(&size.to_be_bytes()).await.unwrap();
-        assert_eq!(client.answer().await.as_deref(), Some(&b"now"[..]));
-        assert_eq!(client.answer().await, None, "{size}");
+        assert_eq!(client.next_response().await.as_deref(), Some(&b"now"[..]));
+        assert_eq!(client.next_response().await, None, "{size}");
     }
 }
 
@@ -458,7 +459,7 @@ async fn connections_are_limited_in_all_and_by_address() {
     world.settle().await;
     assert!(world.network.stats().connections().eq([("PLAINTEXT", 4)]), "the fifth waits for a place");
     open.clear();
-    assert_eq!(fifth.answer().await.as_deref(), Some(&b"now"[..]));
+    assert_eq!(fifth.next_response().await.as_deref(), Some(&b"now"[..]));
     world.network.limit(NetworkLimits { connections_per_ip_max: 0, ..tight });
     assert!(!world.client_at("10.0.0.4").await.try_send().await);
 }
@@ -477,14 +478,14 @@ async fn limits_change_while_connections_wait() {
     world.settle().await;
     assert!(world.network.stats().connections().eq([("PLAINTEXT", 1)]), "the second waits for a place");
     world.network.limit(of_listener(2));
-    assert_eq!(second.answer().await.as_deref(), Some(&b"now"[..]), "the listener has more room now");
+    assert_eq!(second.next_response().await.as_deref(), Some(&b"now"[..]), "the listener has more room now");
     world.network.limit(NetworkLimits { connections_max: 2, ..limits() });
     let mut third = world.client().await;
     third.send(b"now").await;
     world.settle().await;
     assert!(world.network.stats().connections().eq([("PLAINTEXT", 2)]), "the broker has less");
     drop(first);
-    assert_eq!(third.answer().await.as_deref(), Some(&b"now"[..]));
+    assert_eq!(third.next_response().await.as_deref(), Some(&b"now"[..]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -496,14 +497,14 @@ async fn fewer_places_close_the_connections_silent_longest() {
     world.env.sleep(Duration::from_secs(1)).await;
     assert!(busy.try_send().await);
     world.network.limit(NetworkLimits { connections_max: 1, ..limits() });
-    assert_eq!(silent.answer().await, None, "closed");
+    assert_eq!(silent.next_response().await, None, "closed");
     assert!(busy.try_send().await);
 }
 
 impl Client {
     /// True if the connection answers.
     async fn try_send(&mut self) -> bool {
-        self.stream.write_all(&[0, 0, 0, 3, b'n', b'o', b'w']).await.is_ok() && self.answer().await.is_some()
+        self.stream.write_all(&[0, 0, 0, 3, b'n', b'o', b'w']).await.is_ok() && self.next_response().await.is_some()
     }
 }
 
@@ -530,15 +531,15 @@ async fn a_throttled_connection_is_answered_and_then_not_read() {
     world.settle().await;
     assert_eq!(world.handled(), 2, "what came behind waits");
     world.parked.add_permits(1);
-    assert_eq!(throttled.answer().await.as_deref(), Some(&b"park"[..]));
-    assert_eq!(throttled.answer().await.as_deref(), Some(&b"throttle 5000"[..]));
-    assert_eq!(other.ask("now").await.as_deref(), Some("now"));
+    assert_eq!(throttled.next_response().await.as_deref(), Some(&b"park"[..]));
+    assert_eq!(throttled.next_response().await.as_deref(), Some(&b"throttle 5000"[..]));
+    assert_eq!(other.request("now").await.as_deref(), Some("now"));
     assert!(elapsed_ms() < 10, "responses are not delayed, and other clients are not throttled");
-    assert_eq!(throttled.answer().await.as_deref(), Some(&b"now"[..]));
+    assert_eq!(throttled.next_response().await.as_deref(), Some(&b"now"[..]));
     assert_eq!(elapsed_ms(), 5000);
-    throttled.ask("throttle 3600000").await;
+    throttled.request("throttle 3600000").await;
     world.network.stop(Duration::from_secs(1)).await;
-    assert_eq!(throttled.answer().await, None, "a stop does not wait for it");
+    assert_eq!(throttled.next_response().await, None, "a stop does not wait for it");
 }
 
 #[tokio::test(start_paused = true)]
@@ -566,10 +567,10 @@ async fn stopping_answers_what_was_asked_and_closes_the_rest() {
     world.settle().await;
     let start = world.env.now();
     let (_, answered, closed) =
-        tokio::join!(world.network.stop(Duration::from_secs(60)), asking.answer(), idle.answer());
+        tokio::join!(world.network.stop(Duration::from_secs(60)), asking.next_response(), idle.next_response());
     assert_eq!((answered.as_deref(), closed), (Some(&b"sleep 5000"[..]), None));
     assert_eq!((world.env.now() - start).as_secs(), 4, "it took as long as the request");
-    assert_eq!(asking.answer().await, None);
+    assert_eq!(asking.next_response().await, None);
     assert_eq!(world.listener().open.value(), 0);
     assert!(world.env.net().connect("10.0.0.1", 1).await.is_err(), "the port is closed");
 }
@@ -583,7 +584,7 @@ async fn stopping_does_not_wait_longer_than_its_grace() {
     let start = world.env.now();
     world.network.stop(Duration::from_secs(2)).await;
     assert_eq!((world.env.now() - start).as_secs(), 2);
-    assert_eq!(parked.answer().await, None);
+    assert_eq!(parked.next_response().await, None);
     assert_eq!(world.listener().open.value(), 0);
 }
 
@@ -597,7 +598,7 @@ async fn big_frames_share_a_small_budget_and_all_get_through() {
         let frame = frame.clone();
         clients.push(world.env.spawn(async move {
             client.send(&frame).await;
-            client.answer().await.is_some()
+            client.next_response().await.is_some()
         }));
     }
     for client in clients {
@@ -621,12 +622,12 @@ async fn a_slow_big_frame_holds_little_and_cannot_keep_the_overdraft() {
     other.stream.write_all(&start_frame(9 << 20, 1 << 20)).await.unwrap();
     world.settle().await;
     let mut small = world.client().await;
-    assert_eq!(small.ask("now").await.as_deref(), Some("now"), "small frames do not wait");
+    assert_eq!(small.request("now").await.as_deref(), Some("now"), "small frames do not wait");
     let mut big = world.client().await;
     let frame = [&b"now"[..], &[b' '; 1 << 20]].concat();
     let start = world.env.now();
     big.send(&frame).await;
-    assert!(big.answer().await.is_some());
+    assert!(big.next_response().await.is_some());
     assert!((world.env.now() - start).as_secs() <= 60, "{:?}", world.env.now() - start);
 }
 
@@ -637,14 +638,14 @@ async fn ready_responses_are_written_together() {
     let frame = [&[0, 0, 0, 3][..], b"now"].concat();
     client.stream.write_all(&frame.repeat(20)).await.unwrap();
     for _ in 0..20 {
-        assert!(client.answer().await.is_some());
+        assert!(client.next_response().await.is_some());
     }
     assert_eq!(world.pipes.writes.value(), 1);
     client.stream.write_all(&[&[0, 0, 0, 4][..], b"park", &frame.repeat(5)].concat()).await.unwrap();
     world.settle().await;
     world.parked.add_permits(1);
     for _ in 0..6 {
-        assert!(client.answer().await.is_some());
+        assert!(client.next_response().await.is_some());
     }
     assert_eq!(world.pipes.writes.value(), 2);
 }
@@ -662,9 +663,9 @@ async fn over_real_sockets() {
     let stream = env.net().connect("127.0.0.1", address.port()).await.unwrap();
     let mut client = Client { env: env.clone(), stream };
     client.send(b"big 5000000").await;
-    assert_eq!(client.answer().await.map(|body| body.len()), Some(5_000_000));
+    assert_eq!(client.next_response().await.map(|body| body.len()), Some(5_000_000));
     client.send(&[b' '; 5_000_000]).await;
-    assert_eq!(client.answer().await.map(|body| body.len()), Some(20));
+    assert_eq!(client.next_response().await.map(|body| body.len()), Some(20));
     // The broker waits for the rest of a request with a low-water mark, which a small one behind it never reaches.
     let bytes_in = || network.stats().listeners[0].bytes_in.value();
     let before = bytes_in();
@@ -673,9 +674,9 @@ async fn over_real_sockets() {
         tokio::task::yield_now().await;
     }
     client.stream.write_all(&[b' '; 50_000]).await.unwrap();
-    assert_eq!(client.answer().await.map(|body| body.len()), Some(20));
-    assert_eq!(env.timeout(Duration::from_secs(60), client.ask("now")).await.flatten().as_deref(), Some("now"));
+    assert_eq!(client.next_response().await.map(|body| body.len()), Some(20));
+    assert_eq!(env.timeout(Duration::from_secs(60), client.request("now")).await.flatten().as_deref(), Some("now"));
     network.stop(Duration::from_secs(10)).await;
-    assert_eq!(client.answer().await, None);
+    assert_eq!(client.next_response().await, None);
     assert_eq!(network.stats().listeners.iter().map(|listener| listener.responses.value()).sum::<u64>(), 4);
 }

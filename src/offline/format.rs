@@ -119,7 +119,7 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
         text.push_str(&format!("Formatting {kind} {} with {METADATA_VERSION} {release}.\n", path.display()));
         let directory_id = if is_home { home_id } else { env.random_uuid() };
         let identity = Identity { cluster_id: request.cluster_id.clone(), node_id: request.node_id, directory_id };
-        write(path, identity, (is_home && request.is_controller).then_some(&beginning), (keys, &directories))?;
+        write(path, identity, (is_home && request.is_controller).then_some(&beginning), keys, &directories)?;
     }
     Ok(text)
 }
@@ -139,7 +139,8 @@ fn write(
     path: &Path,
     identity: Identity,
     beginning: Option<&Beginning>,
-    (keys, directories): (&KeySettings, &[PathBuf]),
+    keys: &KeySettings,
+    directories: &[PathBuf],
 ) -> Result<(), String> {
     let mut locked = LockedDir::take(path).map_err(NotTaken::why)?;
     if let Some(Beginning { levels, credentials, voters }) = beginning {

@@ -223,7 +223,7 @@ fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a
     }
 }
 
-/// Chooses, for each partition, the copy with the most committed records. Ties go to the newest copy.
+/// Chooses a copy of each partition: in-sync replicas first, then the most committed records, then the newest.
 fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<String>) -> Result<Vec<LogCopy>, String> {
     let mut copies: BTreeMap<PartitionIndex, Vec<LogCopy>> = BTreeMap::new();
     for directory in directories {

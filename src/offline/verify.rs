@@ -89,7 +89,7 @@ pub(super) fn verify_unlocked(
     for (path, ring) in paths.iter().zip(&rings) {
         let logs_before = report.counts.logs;
         if path.join("records").is_dir() {
-            check_records(path, (&names, ring.as_ref()), &mut report, read_bytes);
+            check_records(path, &names, ring.as_ref(), &mut report, read_bytes);
         }
         let file = path.join("meta.properties");
         let wrong = match Identity::read(path) {
@@ -120,7 +120,7 @@ fn check_without_keys(path: &Path, findings: &mut Vec<Finding>) -> Result<(), St
     if folder.is_dir() { FrozenStore::open(&folder).and_then(check).map_err(|failure| failure.0) } else { Ok(()) }
 }
 
-fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report: &mut Report, read_bytes: &AtomicU64) {
+fn check_records(path: &Path, names: &Names, ring: Option<&KeyRing>, report: &mut Report, read_bytes: &AtomicU64) {
     let Report { counts, findings } = report;
     let records = path.join("records");
     let frozen = match Frozen::open_counting(&records, true, findings, read_bytes) {

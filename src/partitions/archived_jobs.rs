@@ -17,7 +17,7 @@ pub(crate) type LoadedJobs = (u32, Vec<Arc<Job>>);
 pub struct ArchivedJobs {
     /// For each topic, the newest job that all of its logs have completed.
     pub(crate) wanted: Mutex<BTreeMap<TopicId, u32>>,
-    asked: Notify,
+    requested: Notify,
     pub(crate) loaded: Mutex<BTreeMap<TopicId, LoadedJobs>>,
 }
 
@@ -29,15 +29,15 @@ impl ArchivedJobs {
 
     /// Resolves when a log has started waiting for jobs.
     pub async fn asked(&self) {
-        self.asked.notified().await;
+        self.requested.notified().await;
     }
 
-    pub(crate) fn ask_for(&self, topic: TopicId, after: u32) {
+    pub(crate) fn request(&self, topic: TopicId, after: u32) {
         let loaded_after = self.loaded.lock().get(&topic).map_or(after, |(loaded_after, _)| *loaded_after);
         let mut wanted = self.wanted.lock();
         let least = wanted.entry(topic).or_insert(after);
         *least = after.min(loaded_after).min(*least);
-        self.asked.notify_one();
+        self.requested.notify_one();
     }
 
     /// The loaded jobs of a topic. Empty unless they include every job after the job `reached`.

@@ -215,7 +215,7 @@ impl Fetch {
         let Some(follower) = self.params.follower else { return };
         for (partition, wanted) in self.hosted() {
             partition.note_follower_sync(
-                &self.ask(wanted, 0, self.params.bytes_max).without_records(),
+                &self.read_request(wanted, 0, self.params.bytes_max).without_records(),
                 &wanted.of_follower(follower),
             );
         }
@@ -345,7 +345,8 @@ impl Fetch {
         let fetch = self.clone();
         let read = move || {
             round.deadline = Some(fetch.env.now() + DISK_TIME_MAX);
-            fetch.read_on(&mut round, |selection, partition, ask| Some(selection.read_blocking(partition, ask)));
+            fetch
+                .read_on(&mut round, |selection, partition, request| Some(selection.read_blocking(partition, request)));
             round
         };
         let read = async {
@@ -356,8 +357,8 @@ impl Fetch {
         };
         let is_abandoned = || self.hosted().any(|(partition, _)| partition.has_left_disk());
         unless_abandoned(&self.env, read, is_abandoned).await.unwrap_or_else(|code| {
-            self.read_on(&mut again, |selection, partition, ask| {
-                selection.read_now(partition, ask).or(Some(Err(code)))
+            self.read_on(&mut again, |selection, partition, request| {
+                selection.read_now(partition, request).or(Some(Err(code)))
             });
             again
         })
@@ -369,7 +370,7 @@ impl Fetch {
         let admit = |(partition, wanted): &FetchTarget| {
             let fetch = wanted.of_follower(follower);
             partition.as_ref().map_err(|code| *code)?.admit_follower(
-                &self.ask(wanted, 0, self.params.bytes_max),
+                &self.read_request(wanted, 0, self.params.bytes_max),
                 &fetch,
                 first,
             )
@@ -394,20 +395,23 @@ impl Fetch {
                 }
             };
             let preferred_replica = partition.best_follower(&self.params.rack_brokers, wanted.offset);
-            let ask = throttle.limit(self.ask(wanted, round.bytes, round.bytes_max));
+            let request = throttle.limit(self.read_request(wanted, round.bytes, round.bytes_max));
             // A consumer that is redirected to another replica gets no records from this one.
-            let ask = if preferred_replica.is_some() { ask.without_records() } else { ask };
+            let request = if preferred_replica.is_some() { request.without_records() } else { request };
             // A disk read costs a whole block, even if nothing in it fits into what is left of the response.
             let is_late = round.bytes > 0 && round.deadline.is_some_and(|deadline| self.env.now() >= deadline);
             let is_replication = round.deadline.and(self.params.follower).is_some_and(|it| partition.has_in_isr(it.0));
             let selection = self.selection(wanted);
             let class = if is_replication { IoClass::Immediate } else { IoClass::Consumer };
             let read = if round.is_full || is_late {
-                selection.read_now(partition, &ask).or_else(|| read(selection, partition, &ask.without_records()))
+                selection
+                    .read_now(partition, &request)
+                    .or_else(|| read(selection, partition, &request.without_records()))
             } else {
                 class.run(|| {
-                    let as_ranges = self.read_ranges(round, partition, &ask).map(Ok);
-                    as_ranges.or_else(|| round.read_within_memory(ask, |ask| read(selection, partition, ask)))
+                    let as_ranges = self.read_ranges(round, partition, &request).map(Ok);
+                    as_ranges
+                        .or_else(|| round.read_within_memory(request, |request| read(selection, partition, request)))
                 })
             };
             let Some(read) = read else { return false };
@@ -418,7 +422,7 @@ impl Fetch {
             }
             let bytes = round.push(read, self.is_behind(partition, wanted));
             round.is_full |=
-                (1..wanted.bytes_max.max(0) as usize).contains(&ask.bytes_max) && self.ends_early(round, at);
+                (1..wanted.bytes_max.max(0) as usize).contains(&request.bytes_max) && self.ends_early(round, at);
             if self.params.follower.is_some() && throttle.is_counted() {
                 partition.count_copied(bytes as u64);
             }
@@ -427,10 +431,10 @@ impl Fetch {
     }
 
     /// Reads the round's next partition as ranges of files, if the fetch is streamed and on a blocking thread.
-    fn read_ranges(&self, round: &mut FetchRound, partition: &Arc<Partition>, ask: &ReadRequest) -> Option<Read> {
+    fn read_ranges(&self, round: &mut FetchRound, partition: &Arc<Partition>, request: &ReadRequest) -> Option<Read> {
         // A replica stores whatever it receives, so it gets exactly the bytes that were verified.
         let valid_for = round.deadline.and(self.streamed).filter(|_| self.params.isolation != Isolation::LogEnd)?;
-        let (read, ranges) = partition.read_ranges(ask, valid_for)?;
+        let (read, ranges) = partition.read_ranges(request, valid_for)?;
         round.deferred.insert(round.reads.len(), DeferredBatches::of_ranges(partition, ranges));
         Some(read)
     }
@@ -445,7 +449,7 @@ impl Fetch {
     }
 
     /// What to read from a partition, given that `bytes` out of `bytes_max` were already read from other partitions.
-    fn ask(&self, wanted: &PartitionFetch, bytes: usize, bytes_max: usize) -> ReadRequest {
+    fn read_request(&self, wanted: &PartitionFetch, bytes: usize, bytes_max: usize) -> ReadRequest {
         let left = bytes_max.saturating_sub(bytes);
         ReadRequest {
             from: wanted.offset,
@@ -493,15 +497,17 @@ impl FetchRound {
     /// Limits what a streamed fetch copies from the disk. The limit doubles until the first batch fits.
     fn read_within_memory(
         &self,
-        ask: ReadRequest,
+        request: ReadRequest,
         read: impl Fn(&ReadRequest) -> Option<Result<Read, ErrorCode>>,
     ) -> Option<Result<Read, ErrorCode>> {
-        let limited = self.memory.as_ref().filter(|_| self.deadline.is_some() && ask.bytes_max > BUFFERED_BYTES_MIN);
+        let limited =
+            self.memory.as_ref().filter(|_| self.deadline.is_some() && request.bytes_max > BUFFERED_BYTES_MIN);
         let mut limit = limited.map_or(usize::MAX, |memory| (memory.available_bytes() / 4).max(BUFFERED_BYTES_MIN));
-        let has_left_all = |read: &Read| read.batches.is_empty() && ask.from < read.offsets.bound(ask.isolation);
+        let has_left_all =
+            |read: &Read| read.batches.is_empty() && request.from < read.offsets.bound(request.isolation);
         loop {
-            match read(&ReadRequest { bytes_max: ask.bytes_max.min(limit), ..ask })? {
-                Ok(read) if limit < ask.bytes_max && has_left_all(&read) => limit *= 2,
+            match read(&ReadRequest { bytes_max: request.bytes_max.min(limit), ..request })? {
+                Ok(read) if limit < request.bytes_max && has_left_all(&read) => limit *= 2,
                 outcome => return Some(outcome),
             }
         }

@@ -25,7 +25,7 @@ use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use self::messages::LeaderResponse;
+use self::messages::{LeaderResponse, ReplicaFetchLimits, ReplicaIdentity};
 use self::positions::{FetchPositions, FetcherPartitions};
 use self::writes::{FollowerWrite, FollowerWrites, WriteKind, WriteOutcome};
 use super::partition::Partition;
@@ -313,8 +313,8 @@ impl Fetcher {
         let held = self.positions.waits_for_disk().then_some(HELD_WAIT_MAX);
         let wait_max = paused.into_iter().chain(held).min().unwrap_or(Duration::MAX);
         let mut request = messages::fetch(
-            (self.config.load().broker(), wait_max),
-            (self.node, self.assignment.broker_epoch),
+            ReplicaFetchLimits { settings: self.config.load().broker(), wait_max },
+            ReplicaIdentity { node: self.node, broker_epoch: self.assignment.broker_epoch },
             &self.assignment.partitions,
             self.served_last,
             self.positions.session.reference(),
@@ -350,7 +350,8 @@ impl Fetcher {
             });
             let synced: Vec<_> = moved.collect::<BTreeMap<_, _>>().into_iter().collect();
             if !synced.is_empty() {
-                let report = messages::sync_report((self.node, self.assignment.broker_epoch), &synced);
+                let replica = ReplicaIdentity { node: self.node, broker_epoch: self.assignment.broker_epoch };
+                let report = messages::sync_report(replica, &synced);
                 peer.post(messages::VERSION, &report, self.socket_timeout());
             }
         }
@@ -366,7 +367,7 @@ impl Fetcher {
     async fn apply_response(&mut self, response: FetchResponse) {
         let error = ErrorCode::from_code(response.error_code);
         let knows = private_fields::knows_durable_ends(&response);
-        self.positions.session.answered(error, response.session_id, knows);
+        self.positions.session.apply_response(error, response.session_id, knows);
         let fetched = messages::fetched(response).unwrap_or_else(|code| {
             tracing::debug!(leader = %self.leader, %code, "replica fetch session ended, starting a new one");
             Vec::new()

@@ -90,7 +90,7 @@ pub struct Reconciler {
     /// The topics of the last image, and the settings of everything in it.
     topics: Topics,
     settings: Settings,
-    orders: Jobs,
+    jobs: Jobs,
     manifest: TierManifest,
     awaits_manifest: bool,
     tiered_retention: TieredRetention,
@@ -141,7 +141,7 @@ impl Reconciler {
             defaults: None,
             topics: Topics::default(),
             settings: Settings::default(),
-            orders: Jobs::default(),
+            jobs: Jobs::default(),
             manifest: TierManifest::default(),
             awaits_manifest: false,
             tiered_retention: TieredRetention::default(),
@@ -186,7 +186,7 @@ impl Reconciler {
                 }
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
-                let partition = self.host(id, &topic.name, registration, (&settings, delay.as_ref()));
+                let partition = self.host(id, &topic.name, registration, &settings, delay.as_ref());
                 partition.follow_jobs(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
                 partition.follow_manifest(image);
                 self.give_role(
@@ -230,7 +230,7 @@ impl Reconciler {
             let mirrored = MirroredTopic::changed(&image.settings, &self.settings);
             let names = names.iter().map(|name| &**name).chain(mirrored.iter().map(String::as_str));
             let configured = names.filter_map(|name| image.topics.by_name(name));
-            let with_jobs = image.orders.changed_since(&self.orders).filter_map(|id| image.topics.by_id(id));
+            let with_jobs = image.orders.changed_since(&self.jobs).filter_map(|id| image.topics.by_id(id));
             let mut known: BTreeSet<TopicId> = changes.changed.iter().map(|topic| topic.id).collect();
             changes.changed.extend(configured.chain(with_jobs).filter(|topic| known.insert(topic.id)).cloned());
         } else {
@@ -240,7 +240,7 @@ impl Reconciler {
         }
         self.topics = image.topics.clone();
         self.settings = image.settings.clone();
-        self.orders = image.orders.clone();
+        self.jobs = image.orders.clone();
         changes
     }
 
@@ -285,7 +285,8 @@ impl Reconciler {
         id: TopicIdPartition,
         topic: &TopicName,
         registration: &PartitionRegistration,
-        ((settings, changed), delay): (&(Arc<TopicSettings>, bool), Option<&Arc<DelaySettings>>),
+        (settings, changed): &(Arc<TopicSettings>, bool),
+        delay: Option<&Arc<DelaySettings>>,
     ) -> Arc<Partition> {
         let hosted = self.partitions.hosted(id).ok();
         let is_refetched = self.missing_logs.contains(&id) && self.is_led_elsewhere(registration);

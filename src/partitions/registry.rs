@@ -146,7 +146,7 @@ mod tests {
         let replication = &cluster.replicas[0].replication;
         let open = [1, 2].map(|id| Arc::new(data_dir(env, &MemoryDisk::new(), KafkaUuid(id))));
         let partitions = Partitions::new(replication.clone(), open.to_vec(), Vec::new());
-        // The lane is a task, and does not run before this one awaits.
+        // The writer is a task, and does not run before this one awaits.
         let mut write = Write::new();
         let row = bytes::Bytes::from(vec![0; 1 << 20]);
         (0..1024).for_each(|offset| write.put(Family::Batches, keys::batch(99, offset), row.clone()));

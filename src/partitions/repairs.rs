@@ -211,7 +211,7 @@ impl Repairs {
                      Bring that replica online, or use --force",
                     failure.reason
                 )),
-                _ => Box::pin(skip_all(&mut job, (&self.brokers(partition.id()), others))).await,
+                _ => Box::pin(skip_all(&mut job, &self.brokers(partition.id()), others)).await,
             };
             failure = failure.filter(|_| !job.extents.is_empty());
             // The operator may have stopped waiting.
@@ -245,7 +245,7 @@ impl Repairs {
         let mut lacking = BTreeMap::<BrokerId, NoCopy>::new();
         let mut local_failure = None;
         for (extent, live) in std::mem::take(&mut job.extents) {
-            match replace(&job.repair, (&extent, &live), (&brokers, others)).await {
+            match replace(&job.repair, &extent, &live, &brokers, others).await {
                 Ok(Ok(())) => {
                     self.health().counters.repaired_ranges.fetch_add(1, Ordering::Relaxed);
                     continue;
@@ -376,8 +376,10 @@ impl Repairs {
 /// inner error says why each broker provided no copy; the outer error is a failure of this replica.
 async fn replace(
     repair: &LogRepair,
-    (extent, live): (&DamagedExtent, &Range<Offset>),
-    (brokers, others): (&[BrokerId], &OtherReplicas),
+    extent: &DamagedExtent,
+    live: &Range<Offset>,
+    brokers: &[BrokerId],
+    others: &OtherReplicas,
 ) -> Result<Result<(), Vec<(BrokerId, NoCopy)>>, String> {
     let mut lacking = Vec::new();
     if live.is_empty() {

@@ -62,7 +62,7 @@ struct FollowerState {
     offset: Option<Offset>,
     log_start: Offset,
     /// The leader's log start offset at the follower's last fetch, which the follower may be about to adopt.
-    told_start: Offset,
+    reported_start: Offset,
     broker_epoch: Option<i64>,
     /// The data directory that the controller knows for its replica.
     directory: KafkaUuid,
@@ -434,7 +434,7 @@ impl Replicas {
     }
 
     /// Applies the controller's response to a proposal.
-    pub fn answered(&mut self, proposal: &IsrProposal, response: &Altered) -> ProposalOutcome {
+    pub fn apply_response(&mut self, proposal: &IsrProposal, response: &Altered) -> ProposalOutcome {
         if self.proposed.as_ref() != Some(proposal) {
             return ProposalOutcome::Outdated;
         }
@@ -489,14 +489,14 @@ impl Replicas {
     }
 
     /// Records an upper bound for the log start offset in the response to a follower's fetch.
-    pub fn note_told_start(&mut self, id: BrokerId, log_start: Offset) {
-        self.followers.iter_mut().filter(|(known, _)| **known == id).for_each(|(_, it)| it.told_start = log_start);
+    pub fn note_reported_start(&mut self, id: BrokerId, log_start: Offset) {
+        self.followers.iter_mut().filter(|(known, _)| **known == id).for_each(|(_, it)| it.reported_start = log_start);
     }
 
     /// The largest log start that a follower has or is about to have, active or not; `None` until each has fetched in
     /// this epoch.
     pub fn latest_log_start(&self) -> Option<Offset> {
-        let start = |follower: &FollowerState| follower.offset.map(|_| follower.log_start.max(follower.told_start));
+        let start = |follower: &FollowerState| follower.offset.map(|_| follower.log_start.max(follower.reported_start));
         self.followers.iter().try_fold(0, |latest, (_, follower)| Some(start(follower)?.max(latest)))
     }
 

@@ -129,7 +129,7 @@ mod tests {
         TransactionMarker { producer_id: PRODUCER.id, producer_epoch, end, transaction_version: 2 }
     }
 
-    /// One partition that knows its producers and its questions.
+    /// One partition that knows its producers and its verification requests.
     #[derive(Default)]
     struct Log {
         producers: Producers,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     impl Log {
-        fn ask(&mut self, epoch: i16, sequence: i32, adds: bool) -> Result<Verified, ErrorCode> {
+        fn request(&mut self, epoch: i16, sequence: i32, adds: bool) -> Result<Verified, ErrorCode> {
             let producer = ProducerIdentity { epoch, ..PRODUCER };
             self.verifications.begin(producer, sequence, adds, 0).map(Verified::By)
         }
@@ -168,7 +168,7 @@ mod tests {
     fn a_transaction_begins_with_the_word_of_its_coordinator() {
         let mut log = Log::default();
         assert_eq!(log.append(3, 0, Verified::Open), Err(ErrorCode::InvalidTxnState));
-        let verified = log.ask(3, 0, false).unwrap();
+        let verified = log.request(3, 0, false).unwrap();
         assert_eq!(log.append(3, 0, verified), Ok(()));
         assert_eq!(log.append(3, 1, Verified::Open), Ok(()), "it is open now");
         log.end(3);
@@ -182,12 +182,12 @@ mod tests {
     #[test]
     fn a_marker_makes_an_answer_worthless() {
         let mut log = Log::default();
-        let verified = log.ask(3, 0, false).unwrap();
+        let verified = log.request(3, 0, false).unwrap();
         log.end(3);
         assert_eq!(log.append(3, 0, verified), Err(ErrorCode::InvalidTxnState));
 
         // The marker of the transaction before has the epoch of this one.
-        let verified = log.ask(4, 0, true).unwrap();
+        let verified = log.request(4, 0, true).unwrap();
         log.end(4);
         assert_eq!(log.append(4, 0, verified), Ok(()));
     }
@@ -195,16 +195,16 @@ mod tests {
     #[test]
     fn the_first_batch_comes_first() {
         let mut log = Log::default();
-        let first = log.ask(3, 5, false).unwrap();
-        assert_eq!(log.ask(3, 9, false), Ok(first));
+        let first = log.request(3, 5, false).unwrap();
+        assert_eq!(log.request(3, 9, false), Ok(first));
         assert_eq!(log.append(3, 9, first), Err(ErrorCode::OutOfOrderSequenceNumber));
         assert_eq!(log.append(3, 5, first), Ok(()), "the state before may be lost to retention");
 
         let mut log = Log::default();
-        let added = log.ask(3, 5, true).unwrap();
+        let added = log.request(3, 5, true).unwrap();
         assert_eq!(log.append(3, 5, added), Err(ErrorCode::OutOfOrderSequenceNumber));
-        assert_eq!(log.ask(2, 0, true), Err(ErrorCode::InvalidProducerEpoch));
-        let next = log.ask(4, 0, true).unwrap();
+        assert_eq!(log.request(2, 0, true), Err(ErrorCode::InvalidProducerEpoch));
+        let next = log.request(4, 0, true).unwrap();
         assert_ne!(next, added);
         log.verifications.expire(1000, 1000);
         assert_eq!(log.append(4, 0, next), Err(ErrorCode::InvalidTxnState));

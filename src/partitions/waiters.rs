@@ -26,7 +26,7 @@ const PARTITION_GONE: Commit = Err(ErrorCode::NotLeaderOrFollower);
 /// A fetch that waits for any of its partitions.
 #[derive(Default)]
 pub struct FetchWait {
-    news: Notify,
+    changed: Notify,
 }
 
 impl FetchWait {
@@ -36,7 +36,7 @@ impl FetchWait {
 
     /// Waits for the next change, or returns immediately if there was one since the last call.
     pub async fn news(&self) {
-        self.news.notified().await;
+        self.changed.notified().await;
     }
 }
 
@@ -123,7 +123,7 @@ impl FetchWaits {
     }
 
     pub fn wake(&mut self) {
-        self.0.iter().for_each(|fetch| fetch.news.notify_one());
+        self.0.iter().for_each(|fetch| fetch.changed.notify_one());
         self.0.clear();
     }
 }

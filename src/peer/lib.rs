@@ -190,7 +190,7 @@ struct QueuedRequest {
     version: i16,
     body: Bytes,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Bytes, PeerFailed>>,
+    response: oneshot::Sender<Result<Bytes, PeerFailed>>,
     /// The request is sent even though nothing waits for its response.
     is_posted: bool,
 }
@@ -220,14 +220,8 @@ impl Peer {
         let Ok(body) = encode(version, request) else { return };
         let deadline = self.env.now() + deadline;
         let response = oneshot::channel().0;
-        let _ = self.calls.try_send(QueuedRequest {
-            api_key: Q::KEY,
-            version,
-            body,
-            deadline,
-            answer: response,
-            is_posted: true,
-        });
+        let _ =
+            self.calls.try_send(QueuedRequest { api_key: Q::KEY, version, body, deadline, response, is_posted: true });
     }
 
     /// Sends an already encoded body and returns the response body, which has not been validated.
@@ -239,9 +233,9 @@ impl Peer {
         deadline: Duration,
     ) -> Result<Bytes, PeerFailed> {
         let ended = || PeerFailed::NotSent(format!("{}: this node is shutting down", self.address));
-        let (response, answered) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         let deadline = self.env.now() + deadline;
-        let call = QueuedRequest { api_key, version, body, deadline, answer: response, is_posted: false };
+        let call = QueuedRequest { api_key, version, body, deadline, response, is_posted: false };
         let sent = tokio::select! {
             biased;
             sent = self.calls.send(call) => sent,
@@ -250,7 +244,7 @@ impl Peer {
         sent.map_err(|_| ended())?;
         tokio::select! {
             biased;
-            response = answered => response.map_err(|_| ended())?,
+            response = receiver => response.map_err(|_| ended())?,
             () = self.env.sleep_until(deadline) => Err(timed_out(&self.address, PeerFailed::Unanswered)),
         }
     }
@@ -306,7 +300,7 @@ struct InFlight {
     api_key: i16,
     version: i16,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Bytes, PeerFailed>>,
+    response: oneshot::Sender<Result<Bytes, PeerFailed>>,
 }
 
 impl PeerConnection {
@@ -324,7 +318,7 @@ impl PeerConnection {
                     for call in in_flight {
                         // The caller may have given up.
                         let why = format!("{}: {why}", self.address);
-                        let _ = call.answer.send(Err(PeerFailed::Unanswered(why)));
+                        let _ = call.response.send(Err(PeerFailed::Unanswered(why)));
                     }
                 }
                 Err(why) => self.fail_all(first, &why),
@@ -355,7 +349,7 @@ impl PeerConnection {
         while let Some(call) = next {
             let why = format!("{}: {why}", self.address);
             // The caller may have given up.
-            let _ = call.answer.send(Err(PeerFailed::NotSent(why)));
+            let _ = call.response.send(Err(PeerFailed::NotSent(why)));
             next = self.queue.try_recv().ok();
         }
     }
@@ -411,7 +405,7 @@ impl PeerConnection {
     }
 
     fn send(&mut self, call: QueuedRequest, outgoing: &mut BytesMut, in_flight: &mut VecDeque<InFlight>) {
-        let QueuedRequest { api_key, version, body, deadline, answer: response, is_posted } = call;
+        let QueuedRequest { api_key, version, body, deadline, response, is_posted } = call;
         if deadline <= self.connector.env.now() || (response.is_closed() && !is_posted) {
             let _ = response.send(Err(timed_out(&self.address, PeerFailed::NotSent)));
             return;
@@ -430,7 +424,7 @@ impl PeerConnection {
             return;
         };
         outgoing[start..start + SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-        in_flight.push_back(InFlight { correlation_id, api_key, version, deadline, answer: response });
+        in_flight.push_back(InFlight { correlation_id, api_key, version, deadline, response });
     }
 }
 
@@ -463,7 +457,7 @@ fn receive(incoming: &mut FrameBuffer, in_flight: &mut VecDeque<InFlight>) -> Re
         }
         if let Some(call) = in_flight.pop_front() {
             // The caller may have given up.
-            let _ = call.answer.send(Ok(body));
+            let _ = call.response.send(Ok(body));
         }
     }
     Ok(())
@@ -482,7 +476,7 @@ mod tests {
 
     const DEADLINE: Duration = Duration::from_secs(1);
 
-    /// A node that answers each request with what `answer` makes of it; `None` keeps silent.
+    /// A node that responds to each request with what `response` makes of it; `None` keeps silent.
     struct Node {
         network: MemoryNetwork,
         env: Env,

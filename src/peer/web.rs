@@ -202,7 +202,8 @@ impl Exchange<'_> {
         if let Some(method) = &self.method {
             request = request.method(method);
         }
-        let (head, body) = self.ask(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
+        let (head, body) =
+            self.send_request(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
         let body =
             Limited::new(body, self.bytes_max).collect().await.map_err(|why| match why.is::<LengthLimitError>() {
                 true => passing(format!("the response exceeds the limit of {} bytes", self.bytes_max)),
@@ -263,8 +264,9 @@ impl Exchange<'_> {
         target: &WebTarget,
     ) -> Result<Box<dyn Duplex>, WebFailure> {
         let address = format!("{}:{}", target.uri.host().unwrap_or_default(), target.port);
-        let response =
-            self.ask(stream, request.method(Method::CONNECT).uri(&address).header(header::HOST, &address), "").await?;
+        let response = self
+            .send_request(stream, request.method(Method::CONNECT).uri(&address).header(header::HOST, &address), "")
+            .await?;
         if !response.status().is_success() {
             return Err(refusal(response.status(), ""));
         }
@@ -273,7 +275,7 @@ impl Exchange<'_> {
         Ok(parts.io.into_inner())
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         stream: Box<dyn Duplex>,
         request: Builder,

@@ -486,14 +486,14 @@ fn lz4_framing(rest: &mut &[u8]) -> io::Result<Framing> {
 
 /// Returns a copy of an LZ4 frame with a corrected header checksum. Clients that use message format v0 computed it over
 /// the wrong bytes, so Kafka ignores it for that format (KIP-57).
-pub(super) fn with_lz4_header_mended(frame: &[u8]) -> Vec<u8> {
-    let mut mended = frame.to_vec();
+pub(super) fn with_lz4_header_fixed(frame: &[u8]) -> Vec<u8> {
+    let mut fixed = frame.to_vec();
     let has_size = frame.get(LZ4_MAGIC.len()).is_some_and(|flags| flags & 0b0000_1000 != 0);
     let at = LZ4_MAGIC.len() + if has_size { 10 } else { 2 };
-    if let Some(checksum) = mended.get_mut(at) {
+    if let Some(checksum) = fixed.get_mut(at) {
         *checksum = (xxh32(&frame[LZ4_MAGIC.len()..at]) >> 8) as u8;
     }
-    mended
+    fixed
 }
 
 /// XXH32 with seed 0.

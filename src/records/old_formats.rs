@@ -120,7 +120,7 @@ impl<'a> OldMessage<'a> {
     fn decompress(&self) -> Result<Bytes, BatchError> {
         let value = self.value.ok_or(BatchError::Record("compressed message has no value"))?;
         if (self.magic, self.codec) == (0, Codec::Lz4) {
-            return compression::decompress(self.codec, &compression::with_lz4_header_mended(value), DECODED_BYTES_MAX);
+            return compression::decompress(self.codec, &compression::with_lz4_header_fixed(value), DECODED_BYTES_MAX);
         }
         compression::decompress(self.codec, value, DECODED_BYTES_MAX)
     }

@@ -1,7 +1,8 @@
-//! Adds the schemas from a newer copy of the registry's topic, after the cluster has gone back in time.
+//! Adoption: adds the schemas from a newer copy of the registry's topic, after the cluster was restored to an earlier
+//! point in time.
 //!
-//! Invariants: a schema keeps its ID. Nothing is deleted or replaced, because the restore may be meant to undo that.
-//! An interrupted adoption can be repeated.
+//! Invariants: a schema keeps its ID. Nothing is deleted or replaced, because the restore may be meant to undo such a
+//! change. An interrupted adoption can be repeated.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use ottla_base::env::BoxFuture;
 use ottla_records::BatchHeader;
 use ottla_web::WebError;
 
-/// One write takes further versions while it is smaller than this. Together they must fit into a batch.
+/// Versions are added to a write while it stays below this size. The whole write must fit into one batch.
 const WRITE_BYTES: usize = 256 << 10;
 
 impl SchemaRegistry {
@@ -63,20 +64,22 @@ impl SchemaRegistry {
 
 struct NewerCopy {
     state: RegistryState,
-    /// Its versions. One that is referred to precedes those that refer to it.
+    /// The copy's versions, sorted by ID. A referenced version precedes those that reference it.
     by_id: Vec<Stored>,
 }
 
 impl NewerCopy {
-    /// Skips the IDs that were given out after the copy. An adopted ID would otherwise pass for the end of that gap.
+    /// Skips the IDs that were assigned after the copy was made. An adopted ID would otherwise be mistaken for the end
+    /// of that gap.
     fn skip_ids(&self, state: &RegistryState) -> RegistryDecision<()> {
         let gap = state.id_gap.map_or(0, IdGap::size);
         let higher = self.state.max_ids().filter(|(context, id)| *id > state.max_id(context));
         let records = higher.map(|(context, id)| max_id_record(context, id.saturating_add(gap))).collect();
-        RegistryDecision { answer: (), records }
+        RegistryDecision { response: (), records }
     }
 
-    /// The next versions from `position` on that `state` lacks. Returns the position after them, and their number.
+    /// Builds a write of the next versions, starting at `position`, that `state` lacks. Returns the next position and
+    /// the number of versions.
     fn next_write(&self, state: &RegistryState, mut position: usize) -> RegistryDecision<(usize, usize)> {
         let mut records: Vec<RawRecord> = Vec::new();
         let mut bytes = 0;
@@ -98,15 +101,16 @@ impl NewerCopy {
             }
             records.push(record);
             position += 1;
-            // The next decision must see the new number.
+            // The next decision must see the new version number.
             if version != one.version {
                 break;
             }
         }
-        RegistryDecision { answer: (position, records.len()), records }
+        RegistryDecision { response: (position, records.len()), records }
     }
 
-    /// If a subject was deleted and registered again, its later schemas follow the versions of both histories.
+    /// Renumbers a version whose number is already in use. If a subject was deleted and registered again, its later
+    /// schemas are numbered after the versions of both histories.
     fn renumbered(&self, state: &RegistryState, one: &SchemaVersion) -> SchemaVersion {
         let mut adopted = one.clone();
         if state.version(&one.subject, one.version, true).is_some() {

@@ -1,4 +1,5 @@
-//! What is stored beside a schema for clients: metadata and rule sets. Clients run the rules; the registry keeps them.
+//! Metadata and rule sets, which are stored with a schema for clients to use. Clients execute the rules; the registry
+//! only stores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub(crate) struct SchemaMetadata {
     pub sensitive: BTreeSet<String>,
 }
 
-/// The tags of each path, as canonical JSON; `None` for none. A tree would take 25 times as much.
+/// The tags of each path, as canonical JSON; `None` if there are no tags. A tree would take 25 times as much memory.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct PackedTags(Option<Arc<str>>);
 
@@ -93,14 +94,14 @@ pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Defaul
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// Reads a map of texts, for which numbers and booleans may stand.
+/// Deserializes a map of strings. Numbers and booleans are accepted as values too.
 fn texts<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
     let values: BTreeMap<String, serde_json::Value> = or_default(from)?;
     let text = |value: serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     Ok(values.into_iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key, text(value))).collect())
 }
 
-/// Reads a whole number, for which a string may stand as it does in Jackson; `null` is as if the field were absent.
+/// Deserializes an integer. As in Jackson, it may be given as a string. `null` is treated as an absent field.
 pub(crate) fn number<'de, D: Deserializer<'de>, T: From<i32> + Default>(from: D) -> Result<T, D::Error> {
     let number = match serde_json::Value::deserialize(from)? {
         serde_json::Value::Null => return Ok(T::default()),
@@ -115,7 +116,7 @@ impl PackedTags {
         PackedTags(serde_json::to_string(tags).ok().filter(|_| !tags.is_empty()).map(Arc::from))
     }
 
-    /// As [`PackedTags::tree`], in a fraction of the memory.
+    /// Like [`PackedTags::tree`], but uses a fraction of the memory.
     fn lists(&self) -> BTreeMap<String, Vec<String>> {
         self.0.as_deref().map(|text| serde_json::from_str(text).expect("it was written as JSON")).unwrap_or_default()
     }
@@ -142,12 +143,12 @@ impl<'de> Deserialize<'de> for PackedTags {
 }
 
 impl SchemaMetadata {
-    /// The strings that it holds, each of which is an allocation and an entry of a tree.
+    /// The number of strings in the metadata. Each one costs an allocation and a tree entry.
     pub(crate) fn string_count(&self) -> usize {
         2 * self.properties.len() + self.sensitive.len()
     }
 
-    /// Later layers go over earlier ones; `None` if there is none.
+    /// Merges the layers, with later ones overriding earlier ones. Returns `None` if no layer is present.
     pub(crate) fn merged(layers: [Option<&SchemaMetadata>; 3]) -> Option<SchemaMetadata> {
         layers.into_iter().flatten().cloned().reduce(|mut below, above| {
             below.tags = PackedTags::of(&below.tags.tree().into_iter().chain(above.tags.tree()).collect());
@@ -157,7 +158,7 @@ impl SchemaMetadata {
         })
     }
 
-    /// True if both are equal but for [`VERSION_PROPERTY`]; none is like an empty one.
+    /// True if both are equal except for [`VERSION_PROPERTY`]. Absent metadata is treated as empty.
     pub(crate) fn are_alike_unpinned(one: Option<&SchemaMetadata>, other: Option<&SchemaMetadata>) -> bool {
         let empty = SchemaMetadata::default();
         let [one, other] = [one, other].map(|metadata| metadata.unwrap_or(&empty));
@@ -180,7 +181,7 @@ impl SchemaMetadata {
 }
 
 impl RuleSet {
-    /// Later layers go over earlier ones, rule by rule; `None` if there is none.
+    /// Merges the layers, with later ones overriding earlier ones rule by rule. Returns `None` if no layer is present.
     pub(crate) fn merged(layers: [Option<&RuleSet>; 3]) -> Option<RuleSet> {
         let merge = |mut below: Vec<SchemaRule>, above: Vec<SchemaRule>| {
             let names: BTreeSet<&str> = above.iter().map(|rule| rule.name.as_str()).collect();
@@ -217,7 +218,7 @@ impl RuleSet {
         Ok(())
     }
 
-    /// As [`SchemaMetadata::string_count`]. A rule itself counts as sixteen.
+    /// Like [`SchemaMetadata::string_count`]. Each rule itself counts as sixteen strings.
     pub(crate) fn string_count(&self) -> usize {
         self.rules().map(|rule| 16 + rule.tags.len() + 2 * rule.params.len()).sum()
     }

@@ -1,4 +1,4 @@
-//! One request, apart from HTTP, and what it leads to.
+//! A registry request, independent of HTTP, and the decision that results from it.
 
 use serde::de::DeserializeOwned;
 
@@ -9,36 +9,37 @@ use crate::state::RegistryState;
 use crate::subject::{self, SubjectPermissions};
 use ottla_web::{Operation, WebError, WebQuery};
 
-/// What a request asks.
+/// The caller's permissions and the parameters of one request.
 pub(crate) struct RegistryCall {
-    pub rights: SubjectPermissions,
-    /// The subject or the scope in its path, as it is kept; empty if there is none.
+    pub permissions: SubjectPermissions,
+    /// The subject or scope in the request path, in normalized form; empty if there is none.
     pub subject: String,
-    /// What the caller has to be allowed on the subject.
+    /// The operation that the caller must be authorized for on the subject.
     pub operation: Option<Operation>,
-    /// The other parameter of its path: a version, an id or a guid.
+    /// The other path parameter: a version, an ID or a GUID.
     pub parameter: String,
     pub query: WebQuery,
     pub body: bytes::Bytes,
 }
 
-/// The records that a request causes, and its answer once they are committed.
+/// The records that a request appends, and the response to send once they are committed.
 pub(crate) struct RegistryDecision<T> {
     pub records: Vec<RawRecord>,
-    pub answer: T,
+    pub response: T,
 }
 
 impl RegistryCall {
-    /// Refuses the request unless the caller has the right of its route.
+    /// Denies the request unless the caller has the permission that its route requires.
     pub(crate) fn demand(&self) -> Result<(), WebError> {
-        self.operation.map_or(Ok(()), |operation| self.rights.demand(operation, &self.subject))
+        self.operation.map_or(Ok(()), |operation| self.permissions.demand(operation, &self.subject))
     }
 
-    /// The subject that this request goes to. An alias gives no right that the caller does not have.
+    /// The subject that this request targets, with aliases resolved. An alias grants the caller no additional
+    /// permissions.
     pub(crate) fn target(&self, state: &RegistryState) -> Result<String, WebError> {
         let target = state.aliased(&self.subject);
         match self.operation.filter(|_| target != self.subject) {
-            Some(operation) => self.rights.demand(operation, &target).map(|()| target),
+            Some(operation) => self.permissions.demand(operation, &target).map(|()| target),
             None => Ok(target),
         }
     }
@@ -50,7 +51,7 @@ impl RegistryCall {
         number.filter(|number| *number > 0 || *number == LATEST).ok_or_else(|| errors::invalid_version(text))
     }
 
-    /// The parameter `subject`, as it is kept.
+    /// The `subject` query parameter, in normalized form.
     pub(crate) fn queried_subject(&self) -> String {
         subject::normalized(self.query.get("subject").unwrap_or_default())
     }
@@ -59,14 +60,14 @@ impl RegistryCall {
         self.query.get("format").map(str::trim).filter(|format| !format.is_empty())
     }
 
-    /// The part of a list that `offset` and `limit` ask for.
+    /// The page of a list that the `offset` and `limit` query parameters select.
     pub(crate) fn page<T>(&self, all: impl Iterator<Item = T>, limit_max: usize) -> Result<Vec<T>, WebError> {
         let number = |name| self.query.number(name).map(|number| number.and_then(|n| usize::try_from(n).ok()));
         let limit = number("limit")?.filter(|limit| (1..=limit_max).contains(limit)).unwrap_or(limit_max);
         Ok(all.skip(number("offset")?.unwrap_or(0)).take(limit).collect())
     }
 
-    /// The body, which is a JSON object.
+    /// Deserializes the request body, which must be a JSON object.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, WebError> {
         let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body).trim_ascii();
         if matches!(body, b"" | b"null") {
@@ -81,13 +82,13 @@ impl RegistryCall {
 }
 
 impl<T> RegistryDecision<T> {
-    /// An answer that changes nothing.
+    /// A decision that has a response but appends no records.
     pub(crate) fn only(response: T) -> RegistryDecision<T> {
-        RegistryDecision { records: Vec::new(), answer: response }
+        RegistryDecision { records: Vec::new(), response }
     }
 }
 
-/// The body of an answer.
+/// Serializes a response body.
 pub(crate) fn json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("an answer has only text as keys")
 }

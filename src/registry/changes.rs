@@ -1,4 +1,4 @@
-//! The decisions of the requests that delete, or change a config or a mode. Pure.
+//! Decides the requests that delete something, or that change a config or a mode. Pure.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use crate::errors;
 use crate::reads::missing;
 use crate::record::{RawRecord, RegistryKey, RegistryValue};
 use crate::scope::{CompatibilityLevel, RegistryMode, ScopeConfig};
-use crate::state::{RegistryState, Stored};
+use crate::state::{RegistryEntrySize, RegistryState, Stored};
 use crate::subject::{self, GLOBAL_CONTEXT, RESERVED_NAME, context_of};
 use ottla_web::{Operation, WebError};
 
 type Decided = Result<RegistryDecision<Vec<u8>>, WebError>;
 
-/// What a request calls the level, and what a record does.
+/// The field name of the compatibility level in a request and in a record, respectively.
 const LEVEL_NAMES: (&str, &str) = ("compatibility", "compatibilityLevel");
 
 pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Decided {
@@ -41,7 +41,7 @@ pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Deci
         let is_last = state.versions(&subject).nth(1).is_none();
         [erasure(state, &[one]), if is_last { forgetting(state, &subject) } else { Vec::new() }].concat()
     };
-    Ok(RegistryDecision { records, answer: json(&one.version) })
+    Ok(RegistryDecision { records, response: json(&one.version) })
 }
 
 pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Decided {
@@ -67,10 +67,10 @@ pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Deci
             RegistryKey::DeleteSubject(subject).with(&RegistryValue::DeleteSubject { version: highest, max_id: None }),
         ],
     };
-    Ok(RegistryDecision { records, answer: json(&due.iter().map(|one| one.version).collect::<Vec<_>>()) })
+    Ok(RegistryDecision { records, response: json(&due.iter().map(|one| one.version).collect::<Vec<_>>()) })
 }
 
-/// Changes the fields that the request names; `null` removes one.
+/// Updates the config fields that are present in the request. A `null` value removes the field.
 pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided {
     let scope = &call.subject;
     let sent = call.json::<Map<String, Value>>()?;
@@ -86,11 +86,12 @@ pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided 
     }
     check_writable(state, scope)?;
     let config: ScopeConfig = serde_json::from_value(fields.into()).expect("each field was read alone");
-    state.check_room(call.rights.owner(), 0, (scope.len() + json_bytes(&config), config.overhead_bytes()))?;
+    let size = RegistryEntrySize { bytes: scope.len() + json_bytes(&config), overhead_bytes: config.overhead_bytes() };
+    state.check_room(call.permissions.owner(), 0, size)?;
     let mut response = fields_of(&config);
     response.remove(LEVEL_NAMES.1).map(|level| response.insert(LEVEL_NAMES.0.into(), level));
     let record = RegistryKey::Config(scope.clone()).with(&RegistryValue::Config(config.into()));
-    Ok(RegistryDecision { records: vec![record], answer: json(&response) })
+    Ok(RegistryDecision { records: vec![record], response: json(&response) })
 }
 
 pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decided {
@@ -101,7 +102,7 @@ pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decid
     old.compatibility_level = state.config(scope).compatibility_level;
     check_writable(state, scope)?;
     let records = own.map(|_| state.tombstones(RegistryKey::Config(scope.into()))).unwrap_or_default();
-    Ok(RegistryDecision { records, answer: json(&old) })
+    Ok(RegistryDecision { records, response: json(&old) })
 }
 
 pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
@@ -111,14 +112,14 @@ pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
     check_modes_may_change(state)?;
     if sent.get("mode") == Some(&Value::Null) {
         let records = state.own_mode(scope).map(|_| state.tombstones(RegistryKey::Mode(scope.clone())));
-        return Ok(RegistryDecision { records: records.unwrap_or_default(), answer: json(&json!({ "mode": null })) });
+        return Ok(RegistryDecision { records: records.unwrap_or_default(), response: json(&json!({ "mode": null })) });
     }
     let name = sent.get("mode").and_then(Value::as_str).unwrap_or_default();
     let invalid = || WebError::new(42204, "Invalid mode. Valid values are READWRITE, READONLY, and IMPORT.");
     let mode = RegistryMode::named(name).ok_or_else(invalid)?;
     if mode == RegistryMode::Import {
-        // An import chooses ids, which all subjects of its context share.
-        call.rights.demand(Operation::AlterConfigs, "")?;
+        // An import chooses its own IDs, and all subjects in a context share one ID space.
+        call.permissions.demand(Operation::AlterConfigs, "")?;
     }
     let mut records = Vec::new();
     if mode == RegistryMode::Import && state.mode(scope) != mode && !call.query.flag("force") {
@@ -127,17 +128,17 @@ pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
             return Err(errors::not_permitted("Cannot import since found existing subjects"));
         }
         for one in &due {
-            call.rights.demand(Operation::Delete, &one.subject)?;
+            call.permissions.demand(Operation::Delete, &one.subject)?;
             check_unreferred(state, one, |_| true)?;
         }
         records = erasure(state, &due);
         records.push(RegistryKey::ClearSubject(scope.clone()).with(&RegistryValue::Present));
     }
     if state.own_mode(scope).is_none() && !is_top(scope) {
-        state.check_room(call.rights.owner(), 0, (scope.len(), 0))?;
+        state.check_room(call.permissions.owner(), 0, RegistryEntrySize { bytes: scope.len(), overhead_bytes: 0 })?;
     }
     records.push(RegistryKey::Mode(scope.clone()).with(&RegistryValue::Mode(mode)));
-    Ok(RegistryDecision { records, answer: json(&json!({ "mode": name })) })
+    Ok(RegistryDecision { records, response: json(&json!({ "mode": name })) })
 }
 
 pub(crate) fn delete_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
@@ -150,12 +151,12 @@ pub(crate) fn delete_mode(call: &RegistryCall, state: &RegistryState) -> Decided
     check_modes_may_change(state)?;
     let below = state.with_mode_in(scope).take_while(|_| is_recursive && context_of(scope) == scope);
     let due: Vec<&str> = state.own_mode(scope).map(|_| scope).into_iter().chain(below).collect();
-    due.iter().try_for_each(|scope| call.rights.demand(Operation::AlterConfigs, scope))?;
+    due.iter().try_for_each(|scope| call.permissions.demand(Operation::AlterConfigs, scope))?;
     let records = due.into_iter().flat_map(|scope| state.tombstones(RegistryKey::Mode(scope.into()))).collect();
-    Ok(RegistryDecision { records, answer: json(&old.map_or(json!({}), |mode| json!({ "mode": mode }))) })
+    Ok(RegistryDecision { records, response: json(&old.map_or(json!({}), |mode| json!({ "mode": mode }))) })
 }
 
-/// The answer is empty.
+/// Deletes an empty context. The response has no body.
 pub(crate) fn delete_context(call: &RegistryCall, state: &RegistryState) -> Decided {
     let context = subject::context_named(&call.parameter)?;
     if state.in_scope(&context).any(|one| context_of(&one.subject) == context) {
@@ -163,16 +164,16 @@ pub(crate) fn delete_context(call: &RegistryCall, state: &RegistryState) -> Deci
     }
     let is_listed = !context.is_empty() && state.has_context(&context);
     let records = if is_listed { state.tombstones(RegistryKey::Context(context)) } else { Vec::new() };
-    Ok(RegistryDecision { records, answer: Vec::new() })
+    Ok(RegistryDecision { records, response: Vec::new() })
 }
 
-/// The record after which the IDs of a context continue above `id`.
+/// Builds the record that makes a context's IDs continue above `id`.
 pub(crate) fn max_id_record(context: &str, id: i32) -> RawRecord {
     let value = RegistryValue::DeleteSubject { version: 0, max_id: Some(id) };
     RegistryKey::DeleteSubject(format!("{context}{RESERVED_NAME}")).with(&value)
 }
 
-/// The records that delete versions for good, but keep the highest id of their contexts.
+/// Builds the records that permanently delete versions while preserving the highest ID of each context.
 fn erasure(state: &RegistryState, versions: &[&Stored]) -> Vec<RawRecord> {
     let highest = versions.iter().map(|one| (context_of(&one.subject), one.id));
     let highest: BTreeSet<_> = highest.filter(|(context, id)| state.max_id(context) == *id).collect();
@@ -188,7 +189,7 @@ fn forgetting(state: &RegistryState, subject: &str) -> Vec<RawRecord> {
     mode.into_iter().chain(config).flat_map(|key| state.tombstones(key)).collect()
 }
 
-/// A field of a config as it is stored.
+/// Validates a config field and converts it to its stored form.
 fn checked_field(name: &str, value: Value) -> Result<Value, WebError> {
     let text = value.as_str().unwrap_or_default().to_uppercase();
     let why = match name {

@@ -1,4 +1,5 @@
-//! What an id stands for: a text with its references, metadata and rules. And a version of a subject, which has an id.
+//! The content that a schema ID identifies: the schema text with its references, metadata and rules. Also subject
+//! versions, each of which has an ID.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,17 +12,17 @@ use ottla_base::ids::WallMillis;
 use ottla_schemas::SchemaType;
 use ottla_web::WebError;
 
-/// Confluent's guid: an MD5, which also travels in record headers.
+/// Confluent's schema GUID: an MD5 digest, which is also sent in record headers.
 pub(crate) type Guid = [u8; 16];
 
-/// The version that stands for the latest.
+/// The version number that means "latest".
 pub(crate) const LATEST: i32 = -1;
 
-/// The memory of a string in a tree, besides its text.
+/// The memory overhead of a string in a tree, excluding its text.
 pub(crate) const STRING_BYTES: usize = 80;
-/// The memory of a version in the indexes of the state.
+/// The memory that one version uses in the state's indexes.
 pub(crate) const VERSION_BYTES: usize = 1536;
-/// What parsing a schema takes for each name, value or statement.
+/// The memory needed to parse each name, value or statement of a schema.
 const TOKEN_BYTES: usize = 400;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
@@ -29,14 +30,14 @@ const TOKEN_BYTES: usize = 400;
 pub(crate) struct SchemaReference {
     #[serde(deserialize_with = "or_default")]
     pub name: String,
-    /// Without a context: in that of the schema that refers to it.
+    /// A subject without a context is resolved in the context of the referencing schema.
     #[serde(deserialize_with = "or_default")]
     pub subject: String,
     #[serde(deserialize_with = "number")]
     pub version: i32,
 }
 
-/// A schema, as a request and a record have it.
+/// A schema as it appears in requests and records.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct SchemaContent {
@@ -51,7 +52,7 @@ pub(crate) struct SchemaContent {
     pub rule_set: Option<Box<RuleSet>>,
     #[serde(deserialize_with = "or_default")]
     pub schema: String,
-    /// The MD5 of [`ottla_schemas::ParsedSchema::identity`], once it was needed; `None` if the text does not parse.
+    /// The MD5 of [`ottla_schemas::ParsedSchema::identity`], computed on first use; `None` if the text does not parse.
     #[serde(skip)]
     pub identity: OnceLock<Option<Guid>>,
 }
@@ -68,7 +69,7 @@ pub(crate) struct SchemaVersion {
     pub is_deleted: bool,
     /// The timestamp of its record.
     pub at_ms: WallMillis,
-    /// The fields of its record that this registry does not know, to be written again.
+    /// Record fields that this registry does not recognize, preserved for when the record is rewritten.
     pub unknown: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -99,7 +100,8 @@ impl SchemaContent {
         md5.finalize().into()
     }
 
-    /// True if both may have one id. Equal guids do not say so: the type is not in them, and MD5 has collisions.
+    /// True if both schemas may share an ID. Equal GUIDs are not enough: they do not cover the schema type, and MD5 has
+    /// collisions.
     pub(crate) fn is_same(&self, other: &SchemaContent) -> bool {
         (self.type_name(), &self.schema, &self.references) == (other.type_name(), &other.schema, &other.references)
             && (&self.metadata, &self.rule_set) == (&other.metadata, &other.rule_set)
@@ -109,13 +111,13 @@ impl SchemaContent {
         self.metadata.as_ref()?.properties.get(key).map(String::as_str)
     }
 
-    /// What it counts against `ottla.registry.bytes.max`.
+    /// The size that counts against `ottla.registry.bytes.max`.
     pub(crate) fn bytes(&self) -> usize {
         let is_bare = self.references.is_empty() && self.metadata.is_none() && self.rule_set.is_none();
         self.schema.len() + if is_bare { 0 } else { json_bytes(&(&self.references, &self.metadata, &self.rule_set)) }
     }
 
-    /// Its memory besides [`SchemaContent::bytes`].
+    /// The memory used in addition to [`SchemaContent::bytes`].
     pub(crate) fn overhead_bytes(&self) -> usize {
         let annotations =
             self.metadata.iter().map(|it| it.string_count()).chain(self.rule_set.iter().map(|it| it.string_count()));
@@ -123,7 +125,7 @@ impl SchemaContent {
     }
 }
 
-/// About the memory for parsing and comparing the schema in a text.
+/// Estimates the memory needed to parse and compare the schema in `text`.
 pub(crate) fn schema_cost(text: &[u8]) -> usize {
     4 * text.len() + TOKEN_BYTES * text.iter().filter(|byte| b",{[;=".contains(byte)).count().min(1_000_000)
 }

@@ -1,4 +1,4 @@
-//! A version as answers show it. Routes differ in which of its names they leave out.
+//! A schema version as it appears in responses. Routes differ in which of its identifiers they omit.
 
 use std::borrow::Cow;
 
@@ -42,7 +42,7 @@ pub(crate) struct SchemaEntry<'a> {
 }
 
 impl<'a> SchemaEntry<'a> {
-    /// With the stored text.
+    /// Builds an entry with the schema text as stored.
     pub(crate) fn of(one: &'a SchemaVersion) -> SchemaEntry<'a> {
         let content = &*one.content;
         SchemaEntry {
@@ -62,8 +62,8 @@ impl<'a> SchemaEntry<'a> {
         }
     }
 
-    /// As the parameters `format` and `referenceFormat` ask.
-    pub(crate) fn asked(
+    /// Builds an entry formatted according to the `format` and `referenceFormat` query parameters.
+    pub(crate) fn requested(
         call: &RegistryCall,
         state: &RegistryState,
         worker: &mut SchemaWorker,
@@ -78,7 +78,7 @@ impl<'a> SchemaEntry<'a> {
         };
         if format == "resolved" {
             let linked = LinkedSchema::of(state, &one.subject, &one.content)?;
-            linked.referenced.iter().try_for_each(|(_, to)| call.rights.demand(Operation::Read, &to.subject))?;
+            linked.referenced.iter().try_for_each(|(_, to)| call.permissions.demand(Operation::Read, &to.subject))?;
         }
         let parsed = worker.stored(state, one)?;
         if let Some(text) = worker.run(|budget| parsed.formatted(format, budget))? {
@@ -88,7 +88,8 @@ impl<'a> SchemaEntry<'a> {
     }
 }
 
-/// Clients ask for `serialized` whatever the type, and a stored text need not parse to be served as it is.
+/// True if `format` applies to the schema type. Clients request `serialized` for every type, and a stored schema can be
+/// served unchanged even if it does not parse.
 fn is_format_of(format: &str, type_name: &str) -> bool {
     matches!((type_name, format), ("AVRO", "resolved") | ("PROTOBUF", "serialized" | "ignore_extensions"))
 }

@@ -1,10 +1,11 @@
-//! The errors of the registry, with Confluent's codes. Clients branch on the codes; people search for the words.
+//! The registry's errors, with Confluent's error codes. Clients branch on the codes, and people search for the
+//! messages.
 
 use std::fmt::Display;
 
 use ottla_web::WebError;
 
-/// Most bytes of a client's own text that a message repeats.
+/// The maximum number of bytes of client input that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 10 << 10;
 
 pub(crate) fn subject_not_found(subject: &str) -> WebError {
@@ -23,7 +24,7 @@ pub(crate) fn no_such_schema() -> WebError {
     WebError::new(40403, "Schema not found")
 }
 
-/// `what` is `Subject 'x'`, or that and a version.
+/// `what` is `Subject 'x'`, optionally followed by a version.
 pub(crate) fn soft_deleted(code: u32, what: impl Display) -> WebError {
     WebError::new(code, format!("{what} was soft deleted.Set permanent=true to delete permanently"))
 }
@@ -91,7 +92,7 @@ pub(crate) fn no_leader(topic: &str, why: impl Display) -> WebError {
     )
 }
 
-/// The front of a long text.
+/// Truncates a long text.
 pub(crate) fn shortened(text: &str) -> String {
     match text.len() > QUOTED_BYTES_MAX {
         true => format!("{}...", &text[..text.floor_char_boundary(QUOTED_BYTES_MAX)]),

@@ -1,4 +1,5 @@
-//! The registry as the REST proxy uses it: schemas by id, version or text, and records by those schemas.
+//! The registry's interface for the REST proxy: looks up schemas by ID, version or text, and encodes and decodes
+//! records with them.
 
 use std::sync::Arc;
 
@@ -16,24 +17,24 @@ use ottla_schemas::json::Json;
 use ottla_schemas::{JsonStyle, ParsedSchema, SchemaError, SchemaType, Strictness, WorkBudget};
 use ottla_web::{Caller, Operation, WebError};
 
-/// An example of a few megabytes is of no use to a person.
+/// Limits the size of a generated example, because one of several megabytes is of no use to a person.
 const EXAMPLE_STEPS_MAX: u64 = 200_000;
 
-/// How a request names a schema.
+/// How a request identifies a schema.
 #[derive(Clone, Copy, Debug)]
 pub enum WantedSchema<'a> {
-    /// The subject only picks the context.
+    /// By ID. The subject only selects the context.
     Id {
         id: i32,
         subject: &'a str,
     },
     Guid([u8; 16]),
-    /// `None`: the latest.
+    /// By subject and version. `None` means the latest version.
     Version {
         subject: &'a str,
         version: Option<i32>,
     },
-    /// It is registered if it is new.
+    /// By schema text. The schema is registered if it is new.
     Text {
         subject: &'a str,
         schema_type: SchemaType,
@@ -52,14 +53,14 @@ pub struct FoundSchema {
 }
 
 impl SchemaRegistry {
-    /// A schema that the caller may read. The errors are those of the registry's routes.
+    /// Finds a schema that the caller may read. Returns the same errors as the registry's routes.
     pub async fn find(&self, caller: &Caller, wanted: WantedSchema<'_>) -> Result<FoundSchema, WebError> {
         let permissions = &SubjectPermissions(Some(caller.clone()));
         match wanted {
             WantedSchema::Id { id, subject } => {
                 let subject = subject::normalized(subject);
                 let freshness = self.freshness_of_id(&subject, id);
-                self.found(freshness, |state| find_id(permissions, state, (&state.aliased(&subject), id))).await
+                self.found(freshness, |state| find_id(permissions, state, &state.aliased(&subject), id)).await
             }
             WantedSchema::Guid(guid) => {
                 self.found(Freshness::Any, |state| readable(permissions, state.with_guid(guid), SchemaRef::Guid(guid)))
@@ -71,7 +72,7 @@ impl SchemaRegistry {
                 permissions.demand(Operation::Read, &subject)?;
                 let freshness = if version == LATEST { Freshness::Needed } else { Freshness::Preferred };
                 self.found(freshness, |state| {
-                    find_version(permissions, state, (&state.aliased(&subject), version), false)
+                    find_version(permissions, state, &state.aliased(&subject), version, false)
                 })
                 .await
             }
@@ -85,7 +86,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// The version that has an id in this very subject.
+    /// Finds the version that has `id` in exactly this subject.
     pub async fn version_in(&self, caller: &Caller, subject: &str, id: i32) -> Result<FoundSchema, WebError> {
         let permissions = SubjectPermissions(Some(caller.clone()));
         let subject = subject::normalized(subject);
@@ -139,8 +140,8 @@ impl SchemaRegistry {
             permissions.demand(Operation::Write, &target)?;
             let decision = sent.register(&SubjectView::new(state, &target), worker)?;
             warnings.log(&decision);
-            let RegistryDecision { records, answer: response } = decision;
-            Ok(RegistryDecision { records, answer: FoundSchema::of(state, &response)? })
+            let RegistryDecision { records, response } = decision;
+            Ok(RegistryDecision { records, response: FoundSchema::of(state, &response)? })
         };
         self.write_if_new(decide).await
     }
@@ -155,7 +156,7 @@ impl FoundSchema {
 }
 
 impl SchemaWorker {
-    /// A key or a value with the id of its schema in front. Each record has a budget of its own.
+    /// Encodes a key or value, prefixed with its schema ID. Each record has its own work budget.
     pub fn encode(&mut self, schema: &FoundSchema, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let mut framed = SchemaRef::Id(schema.id).prefix(schema.schema_type, &[]);
         self.convert(&schema.linked, |codec, budget| codec.encode(value, &mut framed, budget))?;
@@ -167,11 +168,12 @@ impl SchemaWorker {
         self.decode_as(JsonStyle::Exact, schema, framed, out).map(drop)
     }
 
-    /// Appends the payload for readable JSON. `indexes` name a Protobuf message.
+    /// Encodes readable JSON and appends the payload to `out`. `indexes` select a Protobuf message.
     pub fn encode_readable(
         &mut self,
         schema: &FoundSchema,
-        (value, indexes): (&Json, &[i32]),
+        value: &Json,
+        indexes: &[i32],
         out: &mut Vec<u8>,
     ) -> Result<(), SchemaError> {
         self.convert(&schema.linked, |codec, budget| codec.encode_as(JsonStyle::Readable, value, indexes, out, budget))
@@ -190,7 +192,7 @@ impl SchemaWorker {
         Ok(indexes)
     }
 
-    /// An example of a record in readable JSON, whose dates and times are `now_s`.
+    /// Generates an example record in readable JSON, using `now_s` for its dates and times.
     pub fn example(&mut self, schema: &FoundSchema, indexes: &[i32], now_s: i64) -> Result<String, SchemaError> {
         let mut text = String::new();
         self.convert(&schema.linked, |codec, _| {

@@ -1,8 +1,7 @@
-//! Follows the registry's topic as a consumer does, and knows when its state has caught up with the leader.
+//! Consumes the registry's topic, and tracks whether the replayed state has caught up with the partition leader.
 //!
-//! Invariants: nothing runs before the first wait for a caught-up state. The state holds committed records
-//! only. It begins anew when the topic is replaced or cut back. No request is answered from a state that has never
-//! caught up.
+//! Invariants: nothing runs until the first caller waits for a caught-up state. The state holds only committed records.
+//! It is reset when the topic is replaced or truncated. No request is served from a state that has never caught up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
@@ -33,24 +32,24 @@ use ottla_web::WebError;
 
 /// The pause before a failed request is sent again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
-/// Each new state copies the parts of its maps that change, so a long log is loaded in steps of many mebibytes.
+/// Each new state copies the changed parts of its maps, so a long log is loaded in steps of many mebibytes.
 const FETCHES_A_STEP: usize = 8;
-/// More than this is replayed on a blocking thread.
+/// Batches totaling more than this many bytes are replayed on a blocking thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
-/// Most warnings about records that are skipped.
+/// The maximum number of warnings logged for skipped records.
 const WARNINGS_MAX: u64 = 100;
 
-/// What the registry needs of its broker.
+/// The registry's dependencies on the broker.
 pub struct RegistryParts {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub images: watch::Receiver<Arc<ClusterImage>>,
     pub cluster_id: String,
-    /// Makes a client with this id that is allowed everything; `None` once the broker has stopped.
+    /// Creates a client with the given client ID and full permissions. Returns `None` once the broker has stopped.
     pub client: ClientMaker,
 }
 
-/// What has been replayed.
+/// The state that has been replayed so far.
 #[derive(Clone)]
 pub(crate) struct Replayed {
     /// `None` while there is no topic.
@@ -61,7 +60,7 @@ pub(crate) struct Replayed {
 }
 
 type DataBatches = Vec<(BatchHeader, Bytes)>;
-/// Where the topic ended, as its leader said.
+/// The topic's ID and end offset, as reported by its leader.
 type LeaderEnd = (Option<TopicId>, Offset);
 
 pub(crate) struct TopicFollower {
@@ -70,15 +69,15 @@ pub(crate) struct TopicFollower {
     pub skipped: AtomicU64,
     replayed: watch::Sender<Replayed>,
     started: Once,
-    /// How many questions to the leader have been begun.
-    questions: AtomicU64,
-    /// Held while the leader is asked.
-    asking: tokio::sync::Mutex<LeaderRequest>,
-    asker: TopicClient,
+    /// The number of end offset queries to the leader that have been started.
+    queries: AtomicU64,
+    /// Held while a query to the leader is in flight.
+    last_query: tokio::sync::Mutex<LeaderRequest>,
+    query_client: TopicClient,
     last_failure: Mutex<String>,
 }
 
-/// The last question that the leader has answered.
+/// The last end offset query that the leader responded to.
 #[derive(Default)]
 struct LeaderRequest {
     number: u64,
@@ -101,25 +100,25 @@ impl TopicFollower {
             parts.env.memory().shares().limit_bytes,
         ))));
         Arc::new(TopicFollower {
-            asker: parts.client("ottla-registry"),
+            query_client: parts.client("ottla-registry"),
             parts,
             topic: config.broker().ottla_registry_topic.clone(),
             skipped: AtomicU64::new(0),
             replayed: watch::Sender::new(Replayed { topic: None, state, is_loaded: false }),
             started: Once::new(),
-            questions: AtomicU64::new(0),
-            asking: Default::default(),
+            queries: AtomicU64::new(0),
+            last_query: Default::default(),
             last_failure: Mutex::default(),
         })
     }
 
-    /// The state as it is, which may be behind; `None` if it has never caught up.
+    /// The current state, which may be stale; `None` if it has never caught up.
     pub(crate) fn loaded(&self) -> Option<Arc<RegistryState>> {
         let replayed = self.replayed.borrow();
         replayed.is_loaded.then(|| Arc::clone(&replayed.state))
     }
 
-    /// A state with everything that was acknowledged before this call.
+    /// Waits for a state that includes every write acknowledged before this call.
     pub(crate) async fn caught_up(self: &Arc<Self>, deadline: Instant) -> Result<Replayed, WebError> {
         self.started.call_once(|| drop(spawn_vital(&self.parts.env, "schema registry", Arc::clone(self).follow())));
         let env = &self.parts.env;
@@ -135,7 +134,8 @@ impl TopicFollower {
         self.parts.env.timeout(timeout, reached).await.flatten()
     }
 
-    /// Waits for the end of an adoption, so that no version number is given out that the bucket has.
+    /// Waits until a pending adoption completes, so that no version number is assigned that already exists in the
+    /// bucket.
     pub(crate) async fn adopted(&self, timeout: Duration) -> Result<(), WebError> {
         let mut images = self.parts.images.clone();
         let ended = async { while self.awaits_adoption() && images.changed().await.is_ok() {} };
@@ -155,7 +155,7 @@ impl TopicFollower {
         self.image().topics.by_name(&self.topic).map(|topic| topic.id)
     }
 
-    /// True while the topic is copied from another cluster, and no stop is under way.
+    /// True while the topic is mirrored from another cluster and no cutover is in progress.
     pub(crate) fn is_mirror(&self) -> bool {
         let image = self.image();
         let note = image.topics.by_name(&self.topic).and_then(|topic| MirroredTopic::of(&image, topic));
@@ -165,11 +165,12 @@ impl TopicFollower {
     /// The IDs to skip after a failover or a recovery.
     pub(crate) fn id_gap(&self) -> Option<IdGap> {
         let before_epoch = self.failover_epoch().max(self.recovery_epoch())?;
-        // The other cluster, a rehearsal or an earlier restore may have made a jump of its own from the same ID.
+        // The other cluster, a rehearsal or an earlier restore may also have skipped ahead from the same ID.
         Some(IdGap { before_epoch, extra: self.parts.env.wall_ms().rem_euclid(1_000_000) as i32 })
     }
 
-    /// An epoch between the last recovery and the time before. A recovery raises it by more than elections ever do.
+    /// A leader epoch that separates the last recovery from everything before it. A recovery raises the epoch by more
+    /// than elections ever do.
     fn recovery_epoch(&self) -> Option<LeaderEpoch> {
         let image = self.image();
         let partition = image.topics.by_name(&self.topic).and_then(|topic| topic.partition(0));
@@ -184,7 +185,8 @@ impl TopicFollower {
         went_back && self.parts.config.load().has_tier()
     }
 
-    /// The first epoch after the stop of the topic's mirror, if records of another cluster may have been left behind.
+    /// The first epoch after the cutover of the topic's mirror, if records may have been left behind on another
+    /// cluster.
     fn failover_epoch(&self) -> Option<LeaderEpoch> {
         let image = self.image();
         let topic = image.topics.by_name(&self.topic)?;
@@ -193,7 +195,7 @@ impl TopicFollower {
         Some(note?.stops.first()?.epoch)
     }
 
-    /// Tells the failbacks apart that have truncated the topic. It may have grown again before the next fetch.
+    /// Identifies the last failback that truncated the topic. The topic may have grown again before the next fetch.
     fn last_failback(&self) -> Option<LeaderEpoch> {
         let image = self.image();
         let failback = Failback::last(&image, image.topics.by_name(&self.topic)?);
@@ -218,13 +220,13 @@ impl TopicFollower {
         }
     }
 
-    /// The answer to a question that was begun after this call. Calls that wait together share one.
+    /// Returns the end offset from a query that started after this call. Concurrent callers share one query.
     async fn leader_end(&self) -> LeaderEnd {
-        let begun_before = self.questions.load(Ordering::SeqCst);
-        let mut last = self.asking.lock().await;
-        while last.number <= begun_before {
-            let number = self.questions.fetch_add(1, Ordering::SeqCst) + 1;
-            match self.ask().await {
+        let started_before = self.queries.load(Ordering::SeqCst);
+        let mut last = self.last_query.lock().await;
+        while last.number <= started_before {
+            let number = self.queries.fetch_add(1, Ordering::SeqCst) + 1;
+            match self.query_leader_end().await {
                 Ok(end) => (last.number, last.end) = (number, end),
                 Err(why) => {
                     *self.last_failure.lock() = why.to_string();
@@ -235,12 +237,12 @@ impl TopicFollower {
         last.end
     }
 
-    async fn ask(&self) -> Result<LeaderEnd, ClientError> {
+    async fn query_leader_end(&self) -> Result<LeaderEnd, ClientError> {
         let image = self.image();
         match image.topics.by_name(&self.topic).and_then(|topic| Some((topic.id, topic.partition(0)?))) {
-            Some((id, partition)) => Ok((Some(id), self.asker.acknowledged_end(partition).await?)),
-            // This node may not have heard of the topic yet; the controller has.
-            None => self.asker.check_absent().await.map(|()| (None, 0)),
+            Some((id, partition)) => Ok((Some(id), self.query_client.acknowledged_end(partition).await?)),
+            // This node's metadata may not include the topic yet, so check with the controller.
+            None => self.query_client.check_absent().await.map(|()| (None, 0)),
         }
     }
 
@@ -255,7 +257,7 @@ impl TopicFollower {
             let now = self.replayed.borrow().clone();
             let newest = self.last_failback().or(failback);
             if std::mem::replace(&mut failback, newest) != newest || topic != now.topic {
-                self.begin_anew(topic);
+                self.reset_state(topic);
             } else if topic.is_none() {
                 if images.changed().await.is_err() {
                     return;
@@ -264,7 +266,7 @@ impl TopicFollower {
                 match client.call(|client| self.fetch(client, now.state.end)).await {
                     _ if self.topic_id() != topic => {}
                     Ok(Some((batches, next))) => self.take(&now.state, batches, next).await,
-                    Ok(None) => self.begin_anew(topic),
+                    Ok(None) => self.reset_state(topic),
                     Err(why) => {
                         tracing::debug!(topic = self.topic, "the schema registry cannot read its topic: {why}");
                         self.parts.env.sleep(PAUSE).await;
@@ -274,7 +276,7 @@ impl TopicFollower {
         }
     }
 
-    fn begin_anew(&self, topic: Option<TopicId>) {
+    fn reset_state(&self, topic: Option<TopicId>) {
         self.replayed.send_modify(|now| {
             if now.state.end > 0 {
                 tracing::warn!(
@@ -287,7 +289,8 @@ impl TopicFollower {
         });
     }
 
-    /// The batches from an offset on, and the offset behind them; `None` if the log ends before that offset.
+    /// Fetches the batches starting at `from`, and returns them with the next offset; `None` if the log ends before
+    /// `from`.
     async fn fetch(&self, client: KafkaClient, from: Offset) -> Result<Option<(DataBatches, Offset)>, ClientError> {
         let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
         let mut all = Vec::new();

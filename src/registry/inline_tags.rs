@@ -1,7 +1,7 @@
-//! `propagateSchemaTags`: the tags in the text of the latest version are copied to a new one. Pure.
+//! Implements `propagateSchemaTags`: copies the tags in the latest version's schema text to a new version. Pure.
 //!
-//! Clients choose the fields that they encrypt or mask by these tags, so a tag that cannot be copied is an error. One
-//! whose field no longer exists is dropped with that field.
+//! Clients use these tags to select the fields to encrypt or mask, so a tag that cannot be copied is an error. If a
+//! tagged field no longer exists, its tags are dropped with it.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ const TAGS: &str = "confluent:tags";
 const PROTOBUF_OPTIONS: [&str; 2] = ["confluent.field_meta", "confluent.message_meta"];
 
 type JsonFields = Vec<(String, Json)>;
-/// Is given the path and the fields of each object that can have tags.
+/// A callback that receives the path and the fields of each object that can have tags.
 type EntityVisitor<'a> = dyn FnMut(&str, &mut JsonFields) + 'a;
 
-/// The text of `new` with the tags of `latest` added; `None` if it has them all.
+/// The text of `new` with the tags of `latest` added; `None` if it already has them all.
 pub(crate) fn propagated(latest: &SchemaContent, new: &SchemaContent) -> Result<Option<String>, WebError> {
     let schema_type = latest.known_type()?;
     let is_protobuf = schema_type == SchemaType::Protobuf;
@@ -52,7 +52,7 @@ pub(crate) fn propagated(latest: &SchemaContent, new: &SchemaContent) -> Result<
     Ok(has_changed.then_some(text))
 }
 
-/// Records by their full name, and their fields. `namespace` is that of the enclosing record.
+/// Visits Avro records, identified by full name, and their fields. `namespace` is that of the enclosing record.
 fn visit_avro(schema: &mut Json, namespace: &str, visit: &mut EntityVisitor<'_>) {
     let text = |schema: &Json, key| schema.get(key).and_then(Json::as_str).map(str::to_owned);
     let name = match (text(schema, "name").unwrap_or_default(), text(schema, "namespace")) {
@@ -80,7 +80,7 @@ fn visit_avro(schema: &mut Json, namespace: &str, visit: &mut EntityVisitor<'_>)
     }
 }
 
-/// Every object, by the keys that lead to it.
+/// Visits every object in a JSON schema, identified by the keys that lead to it.
 fn visit_json_schema(schema: &mut Json, path: &str, visit: &mut EntityVisitor<'_>) {
     match schema {
         Json::Object(object) => {
@@ -94,7 +94,7 @@ fn visit_json_schema(schema: &mut Json, path: &str, visit: &mut EntityVisitor<'_
     }
 }
 
-/// A digest, so that long keys do not make every path below them long.
+/// Extends a path by one key. The result is a digest, so that a long key does not make every path below it long.
 fn step(path: &str, key: &impl std::fmt::Display) -> String {
     uuid::Uuid::from_bytes(<md5::Md5 as md5::Digest>::digest(format!("{path}/{key}")).into()).to_string()
 }
@@ -103,7 +103,7 @@ fn field<'a>(fields: &'a mut JsonFields, key: &str) -> Option<&'a mut Json> {
     fields.iter_mut().find(|(name, _)| name == key).map(|(_, value)| value)
 }
 
-/// False if the tag was there.
+/// Adds a tag. Returns false if it was already present.
 fn add_tag(fields: &mut JsonFields, tag: Json) -> bool {
     match field(fields, TAGS) {
         Some(Json::Array(tags)) if tags.contains(&tag) => return false,

@@ -1,4 +1,4 @@
-//! The answers to requests that change nothing. Pure. A list shows only what the caller may see.
+//! Builds the responses to read-only requests. Pure. Lists include only what the caller is authorized to see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,10 @@ use crate::subject::{self, ANY_CONTEXT, GLOBAL_CONTEXT, SubjectPermissions, cont
 use crate::worker::SchemaWorker;
 use ottla_web::{Operation, WebError};
 
-type Answered = Result<Vec<u8>, WebError>;
+type ReadResult = Result<Vec<u8>, WebError>;
 pub(crate) type ResponsePieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
-/// Most entries in a page of schemas or of referrers.
+/// The maximum number of entries in a page of schemas or referrers.
 const SCHEMAS_A_PAGE: usize = 1000;
 const PAGE_BYTES_MAX: usize = 64 << 20;
 
@@ -28,7 +28,7 @@ struct SubjectAndVersion<'a> {
     version: i32,
 }
 
-pub(crate) fn subjects(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn subjects(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let with_deleted = call.query.flag("deleted");
     let only_deleted = call.query.flag("deletedOnly");
     let prefix = subject::normalized(call.query.get("subjectPrefix").unwrap_or(ANY_CONTEXT));
@@ -36,11 +36,11 @@ pub(crate) fn subjects(call: &RegistryCall, state: &RegistryState, _: &mut Schem
     matching(state, &prefix).for_each(|one| *is_live.entry(&one.subject).or_default() |= !one.is_deleted);
     let listed =
         is_live.into_iter().filter(|(_, is_live)| if only_deleted { !is_live } else { *is_live || with_deleted });
-    let listed = listed.map(|(name, _)| name).filter(|name| call.rights.allow(Operation::Describe, name));
+    let listed = listed.map(|(name, _)| name).filter(|name| call.permissions.allow(Operation::Describe, name));
     Ok(json(&call.page(listed, usize::MAX)?))
 }
 
-pub(crate) fn versions(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn versions(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let [with_deleted, only_deleted, negates] =
         ["deleted", "deletedOnly", "deletedAsNegative"].map(|name| call.query.flag(name));
     let subject = call.target(state)?;
@@ -55,81 +55,85 @@ pub(crate) fn versions(call: &RegistryCall, state: &RegistryState, _: &mut Schem
     Ok(json(&call.page(listed, usize::MAX)?))
 }
 
-pub(crate) fn version(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
+pub(crate) fn version(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> ReadResult {
     let one = version_in_path(call, state, call.query.flag("deleted"))?;
-    Ok(json(&SchemaEntry::asked(call, state, worker, one)?))
+    Ok(json(&SchemaEntry::requested(call, state, worker, one)?))
 }
 
-pub(crate) fn version_text(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
+pub(crate) fn version_text(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> ReadResult {
     let one = version_in_path(call, state, call.query.flag("deleted"))?;
-    Ok(SchemaEntry::asked(call, state, worker, one)?.schema.into_owned().into_bytes())
+    Ok(SchemaEntry::requested(call, state, worker, one)?.schema.into_owned().into_bytes())
 }
 
-pub(crate) fn referrers(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn referrers(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let all = state.referrers(version_in_path(call, state, true)?);
-    let shown = all.filter(|one| is_listed(call, one) && call.rights.allow(Operation::Describe, &one.subject));
+    let shown = all.filter(|one| is_listed(call, one) && call.permissions.allow(Operation::Describe, &one.subject));
     Ok(json(&call.page(shown.map(|one| one.id).collect::<BTreeSet<_>>().into_iter(), SCHEMAS_A_PAGE)?))
 }
 
-pub(crate) fn latest_with_metadata(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
+pub(crate) fn latest_with_metadata(
+    call: &RegistryCall,
+    state: &RegistryState,
+    worker: &mut SchemaWorker,
+) -> ReadResult {
     let subject = call.target(state)?;
     let wanted: BTreeMap<&str, &str> = call.query.all("key").zip(call.query.all("value")).collect();
     let has_all = |one: &Stored| wanted.iter().all(|(key, value)| one.content.property(key) == Some(value));
     let mut listed = state.versions(&subject).rev().filter(|one| is_listed(call, one));
     match listed.find(|one| one.content.metadata.is_some() && has_all(one)) {
-        Some(one) => Ok(json(&SchemaEntry::asked(call, state, worker, one)?)),
+        Some(one) => Ok(json(&SchemaEntry::requested(call, state, worker, one)?)),
         None => Err(missing(state, &subject, call.query.flag("deleted"), errors::no_such_schema())),
     }
 }
 
-pub(crate) fn schema(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
+pub(crate) fn schema(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> ReadResult {
     let one = id_in_path(call, state)?;
     let max_id = call.query.flag("fetchMaxId").then(|| state.max_id(context_of(&one.subject)));
-    let mut entry = SchemaEntry::asked(call, state, worker, one)?;
+    let mut entry = SchemaEntry::requested(call, state, worker, one)?;
     entry.id = None;
     entry.max_id = max_id;
     Ok(json(&entry))
 }
 
-pub(crate) fn schema_text(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
-    Ok(SchemaEntry::asked(call, state, worker, id_in_path(call, state)?)?.schema.into_owned().into_bytes())
+pub(crate) fn schema_text(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> ReadResult {
+    Ok(SchemaEntry::requested(call, state, worker, id_in_path(call, state)?)?.schema.into_owned().into_bytes())
 }
 
-pub(crate) fn subjects_of_id(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn subjects_of_id(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     Ok(json(&call.page(holders(call, state)?.into_keys(), usize::MAX)?))
 }
 
-pub(crate) fn versions_of_id(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn versions_of_id(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let all = holders(call, state)?.into_iter().map(|(subject, version)| SubjectAndVersion { subject, version });
     Ok(json(&call.page(all, usize::MAX)?))
 }
 
-pub(crate) fn schema_of_guid(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> Answered {
-    let one = readable(&call.rights, state.with_guid(guid_in_path(call)?), &call.parameter)?;
-    let mut entry = SchemaEntry::asked(call, state, worker, one)?;
+pub(crate) fn schema_of_guid(call: &RegistryCall, state: &RegistryState, worker: &mut SchemaWorker) -> ReadResult {
+    let one = readable(&call.permissions, state.with_guid(guid_in_path(call)?), &call.parameter)?;
+    let mut entry = SchemaEntry::requested(call, state, worker, one)?;
     entry.subject = None;
     entry.version = None;
     entry.id = None;
     Ok(json(&entry))
 }
 
-pub(crate) fn ids_of_guid(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn ids_of_guid(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let guid = guid_in_path(call)?;
-    readable(&call.rights, state.with_guid(guid), &call.parameter)?;
-    let shown = state.with_guid(guid).filter(|one| call.rights.allow(Operation::Read, &one.subject));
+    readable(&call.permissions, state.with_guid(guid), &call.parameter)?;
+    let shown = state.with_guid(guid).filter(|one| call.permissions.allow(Operation::Read, &one.subject));
     let ids: BTreeSet<_> = shown.map(|one| (context_name(context_of(&one.subject)), one.id)).collect();
     Ok(json(&call.page(ids.iter().map(|(context, id)| json!({ "context": context, "id": id })), usize::MAX)?))
 }
 
-pub(crate) fn schemas(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn schemas(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     Ok(schema_list(call, state)?.flatten().collect())
 }
 
-/// The response to `GET /schemas` in pieces, each of which is made when it is needed.
+/// The response to `GET /schemas`, as chunks that are generated on demand.
 pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<ResponsePieces, WebError> {
     let prefix = subject::normalized(call.query.get("subjectPrefix").unwrap_or_default());
     let mut aliases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    let shown = |alias: &&str| call.query.flag("aliases") && call.rights.allow(Operation::Describe, alias);
+    let shown = |alias: &&str| call.query.flag("aliases") && call.permissions.allow(Operation::Describe, alias);
     for alias in state.aliases().filter(shown).filter(|alias| has_prefix(alias, &prefix)) {
         aliases.entry(state.aliased(alias)).or_default().push(alias);
     }
@@ -147,7 +151,7 @@ pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<
     let rule_type = call.query.get("ruleType").filter(|name| !name.is_empty());
     let has_rule =
         |one: &Stored| rule_type.is_none_or(|name| one.content.rule_set.iter().any(|set| set.has_type(name)));
-    let listed = listed.filter(|one| has_rule(one) && call.rights.allow(Operation::Read, &one.subject));
+    let listed = listed.filter(|one| has_rule(one) && call.permissions.allow(Operation::Read, &one.subject));
     let page = call.page(listed, SCHEMAS_A_PAGE)?;
     if page.iter().map(|one| one.content.bytes()).sum::<usize>() > PAGE_BYTES_MAX {
         return Err(WebError::new(
@@ -166,7 +170,7 @@ pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<
     Ok(Box::new([b"[".to_vec()].into_iter().chain(entries).chain([b"]".to_vec()])))
 }
 
-pub(crate) fn config(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn config(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let scope = call.subject.as_str();
     let in_force = state.config(&call.subject);
     match state.own_config(scope).cloned() {
@@ -179,14 +183,14 @@ pub(crate) fn config(call: &RegistryCall, state: &RegistryState, _: &mut SchemaW
     }
 }
 
-pub(crate) fn mode(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+pub(crate) fn mode(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let inherited = || is_inherited(call).then(|| state.mode(&call.subject));
     let mode: Option<RegistryMode> = state.own_mode(&call.subject).or_else(inherited);
     Ok(json(&json!({ "mode": mode.ok_or_else(|| errors::not_configured(40409, &call.subject, "mode"))? })))
 }
 
-pub(crate) fn contexts(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
-    let may_see = |subject: &str| call.rights.allow(Operation::Describe, subject);
+pub(crate) fn contexts(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
+    let may_see = |subject: &str| call.permissions.allow(Operation::Describe, subject);
     let shown =
         state.contexts().filter(|context| may_see(context) || state.in_scope(context).any(|one| may_see(&one.subject)));
     let prefix = call.query.get("contextPrefix").unwrap_or_default();
@@ -194,11 +198,12 @@ pub(crate) fn contexts(call: &RegistryCall, state: &RegistryState, _: &mut Schem
     Ok(json(&call.page(names, usize::MAX)?))
 }
 
-/// A version of a subject, or else of its namesake in another context.
+/// Finds a version of a subject, falling back to a subject with the same name in another context.
 pub(crate) fn find_version<'a>(
     permissions: &SubjectPermissions,
     state: &'a RegistryState,
-    (subject, version): (&str, i32),
+    subject: &str,
+    version: i32,
     with_deleted: bool,
 ) -> Result<&'a Stored, WebError> {
     let mut found = state.namesakes(subject).filter_map(|name| state.version(&name, version, with_deleted));
@@ -206,11 +211,13 @@ pub(crate) fn find_version<'a>(
     found.ok_or_else(|| missing(state, subject, with_deleted, errors::version_not_found(version)))
 }
 
-/// A version with this id: of `subject`, of a namesake, or else of any subject in its context.
+/// Finds a version with this ID: in `subject`, in a subject with the same name in another context, or else in any
+/// subject of its context.
 pub(crate) fn find_id<'a>(
     permissions: &SubjectPermissions,
     state: &'a RegistryState,
-    (subject, id): (&str, i32),
+    subject: &str,
+    id: i32,
 ) -> Result<&'a Stored, WebError> {
     let (context, name) = subject::split(subject);
     let named = state.namesakes(subject).take_while(|_| !name.is_empty()).find_map(|one| state.with_id_in(&one, id));
@@ -218,13 +225,13 @@ pub(crate) fn find_id<'a>(
     readable(permissions, named.into_iter().chain(state.with_id(context, id)), id)
 }
 
-/// True if no record that is still to be replayed can change what [`find_id`] has found, but by deleting it.
+/// True if no record that has yet to be replayed can change the result of [`find_id`], other than by deleting it.
 pub(crate) fn is_id_settled(state: &RegistryState, subject: &str, id: i32) -> bool {
     let (context, name) = subject::split(subject);
     !context.is_empty() || name.is_empty() || state.with_id_in(subject, id).is_some()
 }
 
-/// The first of some versions with one schema that the caller may read.
+/// The first of `holders`, which are versions with the same schema, that the caller may read.
 pub(crate) fn readable<'a>(
     permissions: &SubjectPermissions,
     mut holders: impl Iterator<Item = &'a Stored>,
@@ -244,7 +251,7 @@ pub(crate) fn readable<'a>(
     })
 }
 
-/// `otherwise`, unless the subject itself is missing.
+/// Returns "subject not found" if the subject itself is missing, and `otherwise` if it exists.
 pub(crate) fn missing(state: &RegistryState, subject: &str, with_deleted: bool, otherwise: WebError) -> WebError {
     if state.has_subject(subject, with_deleted) { otherwise } else { errors::subject_not_found(subject) }
 }
@@ -254,12 +261,12 @@ fn version_in_path<'a>(
     state: &'a RegistryState,
     with_deleted: bool,
 ) -> Result<&'a Stored, WebError> {
-    find_version(&call.rights, state, (&call.target(state)?, call.version()?), with_deleted)
+    find_version(&call.permissions, state, &call.target(state)?, call.version()?, with_deleted)
 }
 
 fn id_in_path<'a>(call: &RegistryCall, state: &'a RegistryState) -> Result<&'a Stored, WebError> {
     let id = call.parameter.parse().map_err(|_| WebError::new(404, "HTTP 404 Not Found"))?;
-    find_id(&call.rights, state, (&state.aliased(&call.queried_subject()), id))
+    find_id(&call.permissions, state, &state.aliased(&call.queried_subject()), id)
 }
 
 fn guid_in_path(call: &RegistryCall) -> Result<Guid, WebError> {
@@ -268,12 +275,12 @@ fn guid_in_path(call: &RegistryCall) -> Result<Guid, WebError> {
         .map_err(|_| errors::schema_not_found(&call.parameter))
 }
 
-/// The subjects that have the id in the path, each with its newest such version.
+/// The subjects that use the schema ID in the request path, each with its newest version that has this ID.
 fn holders<'a>(call: &RegistryCall, state: &'a RegistryState) -> Result<BTreeMap<&'a str, i32>, WebError> {
     let found = id_in_path(call, state)?;
     let all = state.with_id(context_of(&found.subject), found.id);
     let mut newest = BTreeMap::new();
-    for one in all.filter(|one| is_listed(call, one) && call.rights.allow(Operation::Describe, &one.subject)) {
+    for one in all.filter(|one| is_listed(call, one) && call.permissions.allow(Operation::Describe, &one.subject)) {
         let version = newest.entry(&*one.subject).or_insert(one.version);
         *version = one.version.max(*version);
     }
@@ -284,7 +291,7 @@ fn is_listed(call: &RegistryCall, one: &Stored) -> bool {
     !one.is_deleted || call.query.flag("deleted")
 }
 
-/// True if a scope without a config or a mode of its own shows the one in force.
+/// True if a scope without its own config or mode reports the effective one instead.
 fn is_inherited(call: &RegistryCall) -> bool {
     matches!(call.subject.as_str(), "" | GLOBAL_CONTEXT) || call.query.flag("defaultToGlobal")
 }

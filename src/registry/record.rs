@@ -1,8 +1,8 @@
-//! The records of `_schemas`. They are written as Confluent writes them, and read as Confluent, Karapace and Redpanda
-//! have ever written them.
+//! The record format of `_schemas`. Records are written in Confluent's format. Every format that Confluent, Karapace
+//! and Redpanda have ever written can be read.
 //!
-//! Invariants: a key is written with Confluent's bytes, because compaction goes by them. No kind of key is written
-//! that Confluent does not know: one would end its reader.
+//! Invariants: keys are byte-for-byte identical to Confluent's, because compaction compares key bytes. Only key types
+//! that Confluent knows are written: any other would stop its reader.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::scope::{RegistryMode, ScopeConfig};
 use crate::subject;
 use ottla_base::ids::{Offset, WallMillis};
 
-/// What a key means, however it is spelt. A scope is empty for the whole registry.
+/// A decoded record key, independent of how it was serialized. An empty scope means the whole registry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum RegistryKey {
     Schema(String, i32),
@@ -26,37 +26,37 @@ pub(crate) enum RegistryKey {
     Config(String),
     Mode(String),
     ClearSubject(String),
-    /// With its colons.
+    /// The context name, including its colons.
     Context(String),
 }
 
-/// What a value says.
+/// A decoded record value.
 #[derive(Clone, Debug)]
 pub(crate) enum RegistryValue {
     Schema(SchemaVersion),
     /// Soft-deletes the versions up to `version`. Under [`subject::RESERVED_NAME`] it deletes nothing, and `max_id`
-    /// keeps the highest id of the context for the time when compaction has removed that schema.
+    /// preserves the context's highest ID after compaction has removed that schema.
     DeleteSubject {
         version: i32,
         max_id: Option<i32>,
     },
     Config(Box<ScopeConfig>),
     Mode(RegistryMode),
-    /// The key says everything.
+    /// The value carries no information beyond the key.
     Present,
 }
 
-/// A record as the topic has it; without a value it is a tombstone.
+/// A record as stored in the topic. A record without a value is a tombstone.
 #[derive(Clone, Debug)]
 pub(crate) struct RawRecord {
     pub key: Bytes,
     pub value: Option<Bytes>,
 }
 
-/// A record that was read.
+/// A decoded record.
 pub(crate) struct RegistryRecord {
     pub key: RegistryKey,
-    /// Redpanda's: the offset at which its writer expected it.
+    /// Written only by Redpanda: the offset at which the writer expected the record to be appended.
     pub sequence: Option<Offset>,
     pub value: Option<RegistryValue>,
 }
@@ -93,7 +93,7 @@ struct ScopedValue<'a, T> {
 }
 
 impl RegistryKey {
-    /// Confluent's bytes.
+    /// Serializes the key exactly as Confluent does.
     pub(crate) fn bytes(&self) -> Bytes {
         let scoped = |kind: &str, scope: &str| match scope {
             "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),
@@ -147,7 +147,8 @@ impl RegistryKey {
 }
 
 impl RawRecord {
-    /// What this record says; `None` for a kind that holds no state here. `at_ms` is its timestamp.
+    /// Decodes this record; `None` for a key type that holds no state in this registry. `at_ms` is the record's
+    /// timestamp.
     pub(crate) fn read(&self, at_ms: WallMillis) -> Result<Option<RegistryRecord>, String> {
         let fields: KeyFields = serde_json::from_slice(&self.key).map_err(|why| format!("invalid key: {why}"))?;
         let subject = subject::normalized(&fields.subject.unwrap_or_default());
@@ -177,7 +178,7 @@ impl RawRecord {
     }
 }
 
-/// The subject and the id of a schema whose record cannot be read otherwise.
+/// Extracts the subject and schema ID from a schema record that is otherwise unreadable.
 pub(crate) fn claimed_id(raw: &RawRecord) -> Option<(String, i32)> {
     #[derive(Deserialize)]
     struct ClaimedId {
@@ -194,7 +195,7 @@ fn read_value(key: &RegistryKey, value: &[u8], at_ms: WallMillis) -> serde_json:
             let SchemaFields::<SchemaContent> { id, mut content, deleted, mut unknown, .. } =
                 serde_json::from_slice(value)?;
             content.schema_type = content.type_name().to_owned();
-            // A map that was emptied keeps its node.
+            // Rebuild the map, because a map that was emptied in place keeps its node allocated.
             unknown = unknown.into_iter().filter(|(name, _)| !matches!(name.as_str(), "offset" | "ts")).collect();
             let stored = unknown.get("md5").and_then(|md5| BASE64.decode(md5.as_str()?).ok()?.try_into().ok());
             let subject = subject.as_str().into();
@@ -213,7 +214,7 @@ fn read_value(key: &RegistryKey, value: &[u8], at_ms: WallMillis) -> serde_json:
             })
         }
         RegistryKey::DeleteSubject(_) => RegistryValue::DeleteSubject {
-            // Redpanda names none.
+            // Redpanda writes no version.
             version: serde_json::from_value::<Option<_>>(field("version")?)?.unwrap_or(i32::MAX),
             max_id: serde_json::from_value(field("maxId")?)?,
         },

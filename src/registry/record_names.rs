@@ -1,6 +1,6 @@
-//! The record names of schemas, which validation needs for every batch under `RecordNameStrategy`.
+//! A cache of schemas' record names, which validation needs for every batch under `RecordNameStrategy`.
 //!
-//! Invariant: a name is looked up without parsing, except for its first use, which has a thread of its own.
+//! Invariant: a lookup parses the schema only on a name's first use, and that runs on a dedicated thread.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::worker::SchemaWorker;
 use ottla_base::env::Env;
 
 const NAMES_MAX: usize = 10_000;
-/// A longer name is part of no subject.
+/// A longer name cannot be part of any subject.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// The id and the guid of a schema, and the indexes of a message in it.
+/// A schema's ID and GUID, and the indexes of a message in it.
 type NamedMessage = (i32, Guid, Vec<i32>);
 
 pub(crate) struct RecordNames {
@@ -24,7 +24,7 @@ pub(crate) struct RecordNames {
     pub thread: SchemaThreads,
 }
 
-/// The names for one check of a batch. Without a worker it has only those that are known.
+/// Supplies record names for one validation of a batch. Without a worker, it returns only cached names.
 pub(crate) struct NameSource<'a> {
     pub names: &'a RecordNames,
     pub state: &'a RegistryState,

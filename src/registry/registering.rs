@@ -1,7 +1,7 @@
-//! What is done with a schema that a client sends: look it up, check its compatibility, or register it. Pure.
+//! Operations on a schema that a client sends: lookup, compatibility check and registration. Pure.
 //!
-//! A registration is decided again whenever the log has moved. [`SentSchema`] keeps what was parsed and compared, so
-//! that a slow schema is not overtaken by fast ones for ever.
+//! A registration is decided again whenever the log has advanced. [`SentSchema`] caches the results of parsing and
+//! comparison, so that a slow schema is not starved by fast ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,40 +31,40 @@ use ottla_web::{Operation, WebError};
 pub(crate) struct SchemaRequest {
     #[serde(flatten)]
     pub content: SchemaContent,
-    /// Only for an import.
+    /// Set only for an import.
     #[serde(deserialize_with = "number")]
     pub id: Option<i32>,
-    /// 0 if the client names none; [`LATEST`] if the schema has to become the latest.
+    /// 0 if the client specifies no version; [`LATEST`] if the schema must become the latest version.
     #[serde(deserialize_with = "number")]
     pub version: i32,
     pub propagate_schema_tags: Option<bool>,
-    /// These two are only read to reject them.
+    /// This field and the next are read only so that they can be rejected.
     pub schema_tags_to_add: Option<Vec<IgnoredAny>>,
     pub schema_tags_to_remove: Option<Vec<IgnoredAny>>,
 }
 
-/// A request's schema, with the work that was done on it.
+/// The schema in a request, with the cached results of the work done on it.
 pub(crate) struct SentSchema {
     request: SchemaRequest,
-    rights: SubjectPermissions,
+    permissions: SubjectPermissions,
     normalizes: bool,
     printed: Option<PrintedSchema>,
-    /// The earlier schemas that `printed` is compatible with, by the address of their content.
+    /// The earlier schemas that `printed` is compatible with, keyed by the address of their content.
     passed: BTreeMap<(usize, CompatibilityLevel, ComparisonPolicy), Stored>,
 }
 
 /// A schema that has been parsed.
 #[derive(Clone)]
 struct PrintedSchema {
-    /// What was parsed, and how.
+    /// The input and the options that it was parsed with.
     from: (LinkedSchema, Strictness, bool),
     parsed: ParsedSchema,
     identity: Guid,
-    /// As it would be stored, without metadata and rules.
+    /// The schema as it would be stored, without metadata and rules.
     content: SchemaContent,
 }
 
-/// One subject in one state.
+/// A view of one subject in one registry state.
 pub(crate) struct SubjectView<'a> {
     state: &'a RegistryState,
     name: &'a str,
@@ -82,10 +82,10 @@ pub(crate) fn look_up(
     let with_deleted = call.query.flag("deleted");
     let mut sent = SentSchema::of(call)?;
     let is_candidate =
-        |name: &String| state.has_subject(name, with_deleted) && call.rights.allow(Operation::Read, name);
+        |name: &String| state.has_subject(name, with_deleted) && call.permissions.allow(Operation::Read, name);
     for name in state.namesakes(&subject).filter(is_candidate) {
         match sent.look_up(&SubjectView::new(state, &name), worker, with_deleted) {
-            Ok(Some(one)) => return Ok(json(&SchemaEntry::asked(call, state, worker, &one)?)),
+            Ok(Some(one)) => return Ok(json(&SchemaEntry::requested(call, state, worker, &one)?)),
             Err(refused) if name == subject => return Err(refused),
             _ => {}
         }
@@ -93,7 +93,8 @@ pub(crate) fn look_up(
     Err(missing(state, &subject, with_deleted, errors::no_such_schema()))
 }
 
-/// Against the version in the path, or else against those that the level names.
+/// Checks compatibility against the version in the path, or else against the versions that the compatibility level
+/// requires.
 pub(crate) fn check(
     call: &RegistryCall,
     state: &RegistryState,
@@ -116,7 +117,7 @@ pub(crate) fn check(
     };
     let findings = printed.and_then(|printed| {
         let content = sent.completed(&subject, &printed, None);
-        sent.findings(&subject, worker, (&printed.parsed, &content), earlier.into_iter())
+        sent.findings(&subject, worker, &printed.parsed, &content, earlier.into_iter())
     });
     let findings = match findings {
         Err(refused) if is_verbose && refused.code == errors::INVALID_SCHEMA => vec![refused.message],
@@ -139,7 +140,7 @@ impl<'a> SubjectView<'a> {
         if is_lenient { Strictness::Stored } else { Strictness::New }
     }
 
-    /// Refuses a registration that the mode does not allow.
+    /// Rejects a registration that the mode does not allow.
     fn check_mode(&self, has_id: bool) -> Result<(), WebError> {
         let why = match self.mode {
             RegistryMode::ReadOnly | RegistryMode::ReadOnlyOverride => "is in read-only mode",
@@ -157,7 +158,7 @@ impl<'a> SubjectView<'a> {
             .ok_or_else(|| errors::not_permitted(format!("Subject {} has run out of version numbers", self.name)))
     }
 
-    /// The id of a new version. An imported id must not stand for another schema.
+    /// Chooses the ID for a new version. An imported ID must not already identify a different schema.
     fn id_for(&self, content: &SchemaContent, imported: Option<i32>) -> Result<i32, WebError> {
         let state = self.state;
         let context = context_of(self.name);
@@ -180,15 +181,15 @@ impl SentSchema {
             let why = "schemaTagsToAdd and schemaTagsToRemove are not supported: edit the tags in the schema";
             return Err(errors::invalid_schema(why));
         }
-        Ok(SentSchema::new(request, call.rights.clone(), call.query.flag("normalize")))
+        Ok(SentSchema::new(request, call.permissions.clone(), call.query.flag("normalize")))
     }
 
     pub(crate) fn new(mut request: SchemaRequest, permissions: SubjectPermissions, normalizes: bool) -> SentSchema {
         request.id = request.id.filter(|id| *id >= 0);
-        SentSchema { request, rights: permissions, normalizes, printed: None, passed: BTreeMap::new() }
+        SentSchema { request, permissions, normalizes, printed: None, passed: BTreeMap::new() }
     }
 
-    /// Registers the schema, unless the subject has it. The answer is the version.
+    /// Registers the schema, unless the subject already has it. The response is the version.
     pub(crate) fn register(
         &mut self,
         subject: &SubjectView<'_>,
@@ -199,7 +200,7 @@ impl SentSchema {
         let state = subject.state;
         let is_import = subject.mode == RegistryMode::Import;
         let next = subject.next_version();
-        // What an earlier registry accepted is found, although it would be refused today.
+        // A schema that an earlier registry accepted must still be found, even if it would be rejected today.
         let strict = self.print(subject, worker, subject.strictness());
         let printed = strict.clone().or_else(|why| self.print(subject, worker, Strictness::Stored).map_err(|_| why))?;
         if let Some(known) = self.registered(subject, worker, &printed)? {
@@ -237,11 +238,11 @@ impl SentSchema {
             at_ms: 0,
             unknown,
         };
-        state.check_room(self.rights.owner(), 1, state.own_bytes(&new))?;
-        Ok(RegistryDecision { records: records_of(state, &new), answer: Arc::new(new) })
+        state.check_room(self.permissions.owner(), 1, state.own_bytes(&new))?;
+        Ok(RegistryDecision { records: records_of(state, &new), response: Arc::new(new) })
     }
 
-    /// The version that the subject has of this schema.
+    /// Finds the subject's version that has this schema.
     fn look_up(
         &mut self,
         subject: &SubjectView<'_>,
@@ -259,7 +260,7 @@ impl SentSchema {
         }
     }
 
-    /// The undeleted version that makes this registration needless.
+    /// Finds a non-deleted version that makes this registration unnecessary.
     fn registered(
         &self,
         subject: &SubjectView<'_>,
@@ -292,7 +293,7 @@ impl SentSchema {
         }
     }
 
-    /// Refuses a new version that refers to a deleted one, or is incompatible.
+    /// Rejects a new version that references a deleted version or is incompatible.
     fn check_new(
         &mut self,
         subject: &SubjectView<'_>,
@@ -305,11 +306,11 @@ impl SentSchema {
             return Err(errors::invalid_schema(why));
         }
         let earlier = subject.state.versions(subject.name).rev().filter(|one| !one.is_deleted);
-        let findings = self.findings(subject, worker, (&printed.parsed, content), earlier)?;
+        let findings = self.findings(subject, worker, &printed.parsed, content, earlier)?;
         if findings.is_empty() { Ok(()) } else { Err(errors::incompatible(subject.name, &findings)) }
     }
 
-    /// Parses and prints the schema; an empty one stands for the latest.
+    /// Parses and prints the schema. An empty schema means that of the latest version.
     fn print(
         &mut self,
         subject: &SubjectView<'_>,
@@ -342,7 +343,7 @@ impl SentSchema {
             .clone())
     }
 
-    /// The schema with what it refers to, which the caller must be allowed to read.
+    /// Resolves the schema's references. The caller must be authorized to read all of them.
     fn link(&self, subject: &SubjectView<'_>) -> Result<LinkedSchema, WebError> {
         let mut content = match subject.latest {
             _ if !self.request.content.schema.trim().is_empty() => self.request.content.clone(),
@@ -360,12 +361,12 @@ impl SentSchema {
                 return Err(errors::invalid_schema("a reference requires a name, a subject and a version"));
             }
             let to = subject::beside(subject.name, &reference.subject);
-            self.rights.demand(Operation::Read, &to)?;
+            self.permissions.demand(Operation::Read, &to)?;
             let found = subject.state.version(&to, reference.version, true);
             reference.version = found.ok_or_else(|| errors::no_such_reference(&to, reference.version))?.version;
         }
         let linked = LinkedSchema::of(subject.state, subject.name, &Arc::new(content))?;
-        linked.referenced.iter().try_for_each(|(_, one)| self.rights.demand(Operation::Read, &one.subject))?;
+        linked.referenced.iter().try_for_each(|(_, one)| self.permissions.demand(Operation::Read, &one.subject))?;
         Ok(linked)
     }
 
@@ -374,7 +375,8 @@ impl SentSchema {
         SchemaContent { metadata: metadata.clone(), rule_set: rule_set.clone(), ..printed.content.clone() }
     }
 
-    /// With the metadata and the rules of the config and of the latest version; `version` is that of a new one.
+    /// The schema merged with the metadata and rules from the config and the latest version. `version` is the version
+    /// number if a new version is being registered.
     fn completed(&self, subject: &SubjectView<'_>, printed: &PrintedSchema, version: Option<i32>) -> SchemaContent {
         let config = &subject.config;
         let sent = &self.request.content;
@@ -392,12 +394,13 @@ impl SentSchema {
         SchemaContent { metadata: metadata.map(Box::new), rule_set: rules.map(Box::new), ..printed.content.clone() }
     }
 
-    /// Why a schema may not follow the `earlier` ones, of which the newest comes first.
+    /// Lists the reasons why a schema may not follow the `earlier` versions, which are ordered newest first.
     fn findings<'a>(
         &mut self,
         subject: &SubjectView<'_>,
         worker: &mut SchemaWorker,
-        (parsed, content): (&ParsedSchema, &SchemaContent),
+        parsed: &ParsedSchema,
+        content: &SchemaContent,
         earlier: impl Iterator<Item = &'a Stored>,
     ) -> Result<Vec<String>, WebError> {
         let config = &subject.config;
@@ -442,7 +445,7 @@ impl PrintedSchema {
             && known.key()[1..] == linked.key()[1..]
     }
 
-    /// The newest version with this very `content`, or else with one that differs only in its spelling.
+    /// Finds the newest version with exactly this `content`, or else one that differs only in how it is written.
     fn find(
         &self,
         subject: &SubjectView<'_>,
@@ -464,8 +467,8 @@ impl PrintedSchema {
     }
 }
 
-/// True if a version has all of `content` but perhaps its text. Java's serializers send references inlined, and a
-/// client need not know the version that a schema was pinned to.
+/// True if a version matches `content` in everything except possibly the schema text. Java's serializers send
+/// references inlined, and a client need not know the version that a schema was pinned to.
 fn may_stand_for(content: &SchemaContent, one: &SchemaVersion) -> bool {
     let stored = &*one.content;
     let sent = content.metadata.as_deref();
@@ -506,7 +509,7 @@ fn compare(
     Ok(findings)
 }
 
-/// The findings of `validateFields`.
+/// The violations that `validateFields` reports.
 fn reserved_fields(parsed: &ParsedSchema, content: &SchemaContent, latest: Option<&Stored>) -> Vec<String> {
     let reserved = content.metadata.as_deref().map(SchemaMetadata::reserved).unwrap_or_default();
     let before =
@@ -519,7 +522,8 @@ fn reserved_fields(parsed: &ParsedSchema, content: &SchemaContent, latest: Optio
     removed.chain(used).take(ottla_schemas::Incompatibility::COUNT_MAX).collect()
 }
 
-/// The records of a new version. It replaces the soft-deleted ones with its id, unless a schema refers to them.
+/// Builds the records for a new version. It replaces the soft-deleted versions with the same ID, unless a schema
+/// references them.
 fn records_of(state: &RegistryState, new: &SchemaVersion) -> Vec<crate::record::RawRecord> {
     let context = context_of(&new.subject);
     let key = |version| RegistryKey::Schema(new.subject.to_string(), version);

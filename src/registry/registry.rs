@@ -1,4 +1,5 @@
-//! The registry of one node: how fresh a state each kind of request needs, and on which thread it is answered.
+//! One node's schema registry: determines how fresh the state must be for each kind of request, and which thread serves
+//! it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,14 +17,14 @@ use crate::worker::{ParsedSchemas, SchemaWorker};
 use crate::writer::{Decide, TopicWriter};
 use ottla_web::{Caller, WebError};
 
-/// How long a request waits for the leader before it is answered with what this node knows, if that is enough.
+/// How long a request waits for the leader before it is served from this node's state, if that state is sufficient.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A text that is parsed whatever the topic takes.
+/// A schema up to this size is parsed regardless of the topic's message size limit.
 const SMALL_BYTES: usize = 256 << 10;
 
-/// The schema registry of one node, and the principal for which it works. Cheap to clone. It does nothing until it
-/// is asked or started.
+/// One node's schema registry, and the principal on whose behalf it works. Cheap to clone. It stays idle until it
+/// receives a request or is started.
 #[derive(Clone)]
 pub struct SchemaRegistry(pub(crate) Arc<RegistryCore>, Arc<str>);
 
@@ -31,7 +32,7 @@ pub(crate) struct RegistryCore {
     pub follower: Arc<TopicFollower>,
     writer: TopicWriter,
     threads: SchemaThreads,
-    /// Held by the job of [`SchemaRegistry::work_in_turn`] that runs.
+    /// Held by the currently running job of [`SchemaRegistry::work_in_turn`].
     pub long_work: Arc<tokio::sync::Mutex<()>>,
     cache: Arc<Mutex<ParsedSchemas>>,
     steps_max: u64,
@@ -40,7 +41,7 @@ pub(crate) struct RegistryCore {
     pub validation: RecordNames,
 }
 
-/// What a node's registry holds, and has done.
+/// Statistics about the contents and activity of a node's registry.
 #[derive(Default)]
 pub struct RegistryFigures {
     pub subjects: usize,
@@ -48,18 +49,18 @@ pub struct RegistryFigures {
     pub bytes: usize,
     /// Records of its topic that could not be read.
     pub skipped_records: u64,
-    /// Produced records that validation has named as faulty.
+    /// Produced records that failed validation.
     pub refused_records: u64,
 }
 
-/// Which state may answer a request. An error always comes from one that has caught up.
+/// How fresh a state must be to serve a request. Errors are returned only from a state that has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Freshness {
-    /// Any that has the answer, because it never changes.
+    /// Any state that has the result, because the result never changes.
     Any,
-    /// One that has caught up; without a leader, any that has the answer.
+    /// A state that has caught up or, if there is no leader, any state that has the result.
     Preferred,
-    /// Only one that has caught up.
+    /// Only a state that has caught up.
     Needed,
 }
 
@@ -82,7 +83,7 @@ impl SchemaRegistry {
         SchemaRegistry(Arc::new(core), Arc::default())
     }
 
-    /// The same registry, whose jobs use the caller's share of the threads.
+    /// Returns a handle to the same registry whose jobs use the caller's share of the threads.
     pub fn on_behalf_of(&self, caller: &Caller) -> SchemaRegistry {
         SchemaRegistry(Arc::clone(&self.0), Arc::clone(caller.owner()))
     }
@@ -104,14 +105,14 @@ impl SchemaRegistry {
         })
     }
 
-    /// Runs `job` off the async threads, on a large stack, a few at once.
+    /// Runs `job` outside the async threads, on a thread with a large stack. Only a few jobs run at once.
     pub async fn work<T: Send + 'static>(&self, job: impl FnOnce(&mut SchemaWorker) -> T + Send + 'static) -> T {
         let mut worker = self.worker();
         self.0.threads.run_for(&self.1, move || job(&mut worker)).await
     }
 
-    /// Refuses a text that no record could hold, before its tree takes fifty times its size. Printing drops white
-    /// space and comments, so there is room for those.
+    /// Rejects a schema text that no record could hold, before its parse tree takes fifty times its size in memory.
+    /// Printing drops whitespace and comments, so the limit allows for them.
     pub(crate) fn check_size(&self, text: &[u8]) -> Result<(), WebError> {
         let bytes = text.iter().filter(|byte| !byte.is_ascii_whitespace()).count();
         let record_bytes_max = || self.0.follower.topic_settings().max_message_bytes.unsigned_abs() as usize;
@@ -123,7 +124,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// A worker for this thread, whose stack is too small to parse a schema.
+    /// Creates a worker for the current thread, whose stack is too small to parse a schema.
     pub(crate) fn worker(&self) -> SchemaWorker {
         let mut worker = SchemaWorker::new(&self.0.cache, self.0.steps_max);
         let limit_bytes = self.0.follower.parts.env.memory().shares().limit_bytes;
@@ -135,13 +136,13 @@ impl SchemaRegistry {
         self.caught_up_within(self.0.timeout).await
     }
 
-    /// How fresh a state has to be to find an id for a subject, which may name it in another context.
+    /// How fresh a state must be to look up an ID for a subject, which may resolve the ID in another context.
     pub(crate) fn freshness_of_id(&self, subject: &str, id: i32) -> Freshness {
         let is_settled = self.0.follower.loaded().is_some_and(|state| is_id_settled(&state, subject, id));
         if is_settled { Freshness::Any } else { Freshness::Preferred }
     }
 
-    /// Answers a request that changes nothing.
+    /// Serves a read-only request.
     pub(crate) async fn read<T, F>(
         &self,
         freshness: Freshness,
@@ -163,21 +164,22 @@ impl SchemaRegistry {
         response(self.caught_up().await?).await
     }
 
-    /// Answers a request once its records are committed.
+    /// Serves a write request, responding once its records are committed.
     pub(crate) async fn write<T: Send + 'static>(&self, decide: impl Decide<T>) -> Result<T, WebError> {
         self.0.follower.adopted(self.0.timeout).await?;
         self.write_adopted(decide).await
     }
 
-    /// As [`SchemaRegistry::write`], without waiting for the end of an adoption.
+    /// Like [`SchemaRegistry::write`], but does not wait for an adoption to complete.
     pub(crate) async fn write_adopted<T: Send + 'static>(&self, decide: impl Decide<T>) -> Result<T, WebError> {
         let cache = Arc::clone(&self.0.cache);
         let steps_max = self.0.steps_max;
         self.0.writer.write(move || SchemaWorker::new(&cache, steps_max), self.0.timeout, decide).await
     }
 
-    /// As [`SchemaRegistry::write`], for a request that takes long to decide and mostly changes nothing. It is decided
-    /// beside the others first, so that it holds up no round and needs no leader if it is known.
+    /// Like [`SchemaRegistry::write`], for a request that is slow to decide and usually changes nothing. It is first
+    /// decided outside the writer, so that it delays no write round and needs no leader if the schema is already
+    /// registered.
     pub(crate) async fn write_if_new<T: Send + 'static>(&self, mut decide: impl Decide<T>) -> Result<T, WebError> {
         let fresh = self.caught_up_soon().await;
         let is_fresh = fresh.is_some();
@@ -186,13 +188,13 @@ impl SchemaRegistry {
             None => self.caught_up().await?,
         };
         match self.work(move |worker| (decide(&state, worker), decide)).await {
-            (Ok(decision), _) if decision.records.is_empty() => Ok(decision.answer),
+            (Ok(decision), _) if decision.records.is_empty() => Ok(decision.response),
             (Err(refused), _) if is_fresh => Err(refused),
             (_, decide) => self.write(decide).await,
         }
     }
 
-    /// `None` if the leader does not answer within [`LEADER_TIMEOUT`].
+    /// Returns a caught-up state, or `None` if the leader does not respond within [`LEADER_TIMEOUT`].
     async fn caught_up_soon(&self) -> Option<Arc<RegistryState>> {
         self.caught_up_within(LEADER_TIMEOUT.min(self.0.timeout)).await.ok()
     }

@@ -1,6 +1,6 @@
-//! The table of routes: the right that each demands, the state that it needs, and the function that answers it.
+//! The route table: each route's required permission, the state freshness that it needs, and its handler.
 //!
-//! Invariant: the right on the subject in the path is asked for before anything is read, the request's body too.
+//! Invariant: the permission on the subject in the path is checked before anything is read, including the request body.
 
 use std::sync::Arc;
 
@@ -28,10 +28,10 @@ use ottla_web::{Caller, ServedRequest, WebError, WebResponse, WebRoute, WebServi
 const TYPES: [&str; 3] =
     ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
 const BODY_BYTES_MAX: usize = 8 << 20;
-/// The release of Confluent's registry whose API this is.
+/// The Confluent Schema Registry release whose API this registry implements.
 const VERSION: &str = "8.3.1";
 
-type Answering = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
+type ReadHandler = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
 type Changing = fn(&RegistryCall, &RegistryState) -> Result<RegistryDecision<Vec<u8>>, WebError>;
 
 /// A request to one of the registry's routes, without its body.
@@ -44,18 +44,19 @@ pub struct RegistryRequest<'a> {
 
 #[derive(Clone, Copy)]
 enum Handling {
-    /// From the id of the cluster alone.
+    /// Served from the cluster ID alone.
     Fixed(fn(&str) -> serde_json::Value),
-    /// On the thread of the connection, unless a `format` is asked for.
-    Quick(Freshness, Answering),
-    /// On a thread for schemas.
-    Slow(Freshness, Answering),
+    /// Served on the connection's thread, unless a `format` is requested.
+    Quick(Freshness, ReadHandler),
+    /// Served on a schema worker thread.
+    Slow(Freshness, ReadHandler),
     Change(Changing),
     Register,
 }
 use Handling::{Change, Fixed, Quick, Register, Slow};
 
-/// The right on the subject in the path, or on the cluster; `None` where the answer shows only what is allowed.
+/// A route with the permission that it requires on the subject in the path, or on the cluster. The permission is `None`
+/// where the response is filtered by authorization instead.
 type RegistryRoute = WebRoute<(Option<Operation>, Handling)>;
 
 const fn row(method: &'static str, path: &'static str, right: Option<Operation>, handling: Handling) -> RegistryRoute {
@@ -106,13 +107,13 @@ const ROUTES: &[RegistryRoute] = &[
 ];
 
 impl WebService for SchemaRegistry {
-    fn answer(self: Arc<Self>, mut request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
+    fn respond(self: Arc<Self>, mut request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
         Box::pin(async move {
             let context = take_context(&mut request.path)?;
             let (found, parameters) = route(ROUTES, &request)?;
             let content_type = request.accepted(&TYPES)?;
             let permissions = SubjectPermissions(Some(request.caller.clone()));
-            let mut call = call_of(found, parameters, (context, std::mem::take(&mut request.query)), permissions);
+            let mut call = call_of(found, parameters, context, std::mem::take(&mut request.query), permissions);
             call.demand()?;
             if call.query.all("findTags").any(|tags| !tags.is_empty()) {
                 return Err(WebError::new(
@@ -133,7 +134,7 @@ impl WebService for SchemaRegistry {
             if found.path == "/schemas" {
                 return Ok(WebResponse::stream(content_type, registry.schema_stream(call).await?));
             }
-            let body = registry.handle_logged(found, (&request.caller, &request.path), call).await?;
+            let body = registry.handle_logged(found, &request.caller, &request.path, call).await?;
             Ok(if body.is_empty() { WebResponse::empty(204) } else { WebResponse::new(200, content_type, body) })
         })
     }
@@ -154,19 +155,20 @@ impl SchemaRegistry {
         let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
         let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
         let permissions = SubjectPermissions(Some(caller.clone()));
-        let mut call = call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), permissions);
+        let mut call = call_of(found, parameters, None, ottla_web::WebQuery::parse(query), permissions);
         call.demand()?;
         call.body = body.map(json).unwrap_or_default().into();
         self.check_size(&call.body)?;
         let _memory = caller.memory().reserve(schema_cost(&call.body)).await?;
-        let response = Box::pin(self.on_behalf_of(caller).handle_logged(found, (caller, &path), call)).await?;
+        let response = Box::pin(self.on_behalf_of(caller).handle_logged(found, caller, &path, call)).await?;
         serde_json::from_slice(&response).map_err(|why| WebError::new(500, why.to_string()))
     }
 
     async fn handle_logged(
         &self,
         found: &RegistryRoute,
-        (caller, path): (&Caller, &[String]),
+        caller: &Caller,
+        path: &[String],
         call: RegistryCall,
     ) -> Result<Vec<u8>, WebError> {
         let change = matches!(found.handler.1, Change(_)).then(|| (call.subject.clone(), call.query.flag("permanent")));
@@ -200,15 +202,15 @@ impl SchemaRegistry {
         self.read(freshness, response).await
     }
 
-    /// A page of schemas can have 64 MiB.
+    /// Streams the response to `GET /schemas`, because a page of schemas can be as large as 64 MiB.
     async fn schema_stream(&self, call: RegistryCall) -> Result<impl Stream<Item = Bytes> + use<>, WebError> {
         let state = self.caught_up().await?;
         let pieces = self.work(move |_| reads::schema_list(&call, &state)).await?;
-        // Other tasks of this worker get their turn between two pieces.
+        // Yield between chunks, so that the other tasks on this worker can run.
         Ok(stream::iter(pieces).then(|piece| tokio::task::yield_now().map(|()| piece.into())))
     }
 
-    /// Some parameters ask for more than their route does.
+    /// The freshness that a request needs. Some parameters require a fresher state than their route does.
     fn freshness(&self, of_route: Freshness, call: &RegistryCall) -> Freshness {
         match of_route {
             Any if call.query.flag("fetchMaxId") => Preferred,
@@ -219,30 +221,30 @@ impl SchemaRegistry {
     }
 }
 
-/// The call of `GET /path?query`, and the function that answers it from a state.
+/// Builds the call for `GET /path?query`, and returns it with the handler that serves it from a state.
 pub(crate) fn reading_route(
     path: &[&str],
     query: &str,
     permissions: SubjectPermissions,
-) -> Result<(RegistryCall, Answering), WebError> {
+) -> Result<(RegistryCall, ReadHandler), WebError> {
     let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
     let (found, parameters) = ottla_web::route_of(ROUTES, "GET", &path)?;
     let (Quick(_, reading) | Slow(_, reading)) = found.handler.1 else {
         return Err(WebError::new(404, "HTTP 404 Not Found"));
     };
-    Ok((call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), permissions), reading))
+    Ok((call_of(found, parameters, None, ottla_web::WebQuery::parse(query), permissions), reading))
 }
 
-/// True if `rights` include the permission that a route demands. Not for the audit log.
+/// True if `permissions` include the permission that a route requires. The check is not written to the audit log.
 pub(crate) fn is_allowed(method: &str, path: &[&str], permissions: SubjectPermissions) -> bool {
     let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
     ottla_web::route_of(ROUTES, method, &path).is_ok_and(|(found, parameters)| {
-        let call = call_of(found, parameters, (None, ottla_web::WebQuery::default()), permissions);
-        call.operation.is_none_or(|operation| call.rights.allow(operation, &call.subject))
+        let call = call_of(found, parameters, None, ottla_web::WebQuery::default(), permissions);
+        call.operation.is_none_or(|operation| call.permissions.allow(operation, &call.subject))
     })
 }
 
-/// Decides a registration, and makes its answer.
+/// Decides a registration and builds its response.
 fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
     let mut sent = None;
     let mut warnings = SchemaWarnings::default();
@@ -253,16 +255,16 @@ fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
         };
         let decision = sent.register(&SubjectView::new(state, &call.target(state)?), worker)?;
         warnings.log(&decision);
-        let RegistryDecision { records, answer: response } = decision;
-        let mut entry = SchemaEntry::asked(&call, state, worker, &response)?;
+        let RegistryDecision { records, response } = decision;
+        let mut entry = SchemaEntry::requested(&call, state, worker, &response)?;
         entry.subject = None;
         entry.ts = None;
         entry.deleted = None;
-        Ok(RegistryDecision { records, answer: json(&entry) })
+        Ok(RegistryDecision { records, response: json(&entry) })
     }
 }
 
-/// Takes `/contexts/{name}` from the front of a longer path.
+/// Removes a leading `/contexts/{name}` from a longer path, and returns the context.
 fn take_context(path: &mut Vec<String>) -> Result<Option<String>, WebError> {
     if path.len() < 3 || path[0] != "contexts" {
         return Ok(None);
@@ -273,11 +275,12 @@ fn take_context(path: &mut Vec<String>) -> Result<Option<String>, WebError> {
     Ok(Some(context))
 }
 
-/// The call for a route. A context in front of the path holds for every subject that names none.
+/// Builds the call for a route. A context prefix in the path applies to every subject that does not specify a context.
 fn call_of(
     found: &RegistryRoute,
     mut parameters: Vec<String>,
-    (context, mut query): (Option<String>, ottla_web::WebQuery),
+    context: Option<String>,
+    mut query: ottla_web::WebQuery,
     permissions: SubjectPermissions,
 ) -> RegistryCall {
     let has_subject = found.path.contains("{subject}");
@@ -291,7 +294,7 @@ fn call_of(
     let subject = subject::beside(&context.unwrap_or_default(), &named);
     let operation = found.handler.0;
     let parameter = parameters.pop().unwrap_or_default();
-    RegistryCall { rights: permissions, subject, operation, parameter, query, body: Bytes::new() }
+    RegistryCall { permissions, subject, operation, parameter, query, body: Bytes::new() }
 }
 
 fn scope(cluster_id: &str) -> serde_json::Value {
@@ -299,7 +302,7 @@ fn scope(cluster_id: &str) -> serde_json::Value {
     json!({ "scope": { "path": [], "clusters": clusters } })
 }
 
-/// Answers `METHOD /path?query` from a state, and applies its records to it; for scripts.
+/// Serves `METHOD /path?query` directly from a state, and returns the response and the records. For test scripts.
 #[cfg(test)]
 pub(crate) fn respond_at_once(
     state: &RegistryState,
@@ -310,7 +313,7 @@ pub(crate) fn respond_at_once(
     let mut path: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
     let context = take_context(&mut path)?;
     let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
-    let mut call = call_of(found, parameters, (context, ottla_web::WebQuery::parse(query)), SubjectPermissions(None));
+    let mut call = call_of(found, parameters, context, ottla_web::WebQuery::parse(query), SubjectPermissions(None));
     call.body = body.to_owned().into();
     match found.handler.1 {
         Fixed(response) => Ok(RegistryDecision::only(json(&response("cluster")))),

@@ -1,4 +1,5 @@
-//! Logs what is probably a mistake in a new schema. The response cannot say it, because clients expect Confluent's.
+//! Logs warnings about probable mistakes in a new schema. The response cannot include them, because clients expect
+//! Confluent's response format.
 
 use crate::call::RegistryDecision;
 use crate::state::Stored;
@@ -13,7 +14,7 @@ pub(crate) struct SchemaWarnings {
 impl SchemaWarnings {
     /// Logs nothing for a known schema, which serializers register again at every startup.
     pub(crate) fn log(&mut self, decision: &RegistryDecision<Stored>) {
-        let version = &decision.answer;
+        let version = &decision.response;
         if self.is_logged || decision.records.is_empty() || version.content.type_name() != SchemaType::Avro.name() {
             return;
         }

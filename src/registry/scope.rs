@@ -8,16 +8,16 @@ use ottla_base::memory::{StateAllowance, schema_bytes};
 use ottla_config::BrokerSettings;
 use ottla_schemas::ComparisonPolicy;
 
-/// What the settings of the broker say about the registry.
+/// The broker settings that configure the registry.
 #[derive(Debug)]
 pub(crate) struct RegistrySettings {
     pub level: String,
     pub modes_may_change: bool,
     pub versions_max: usize,
     pub bytes_max: usize,
-    /// The registry's part of `ottla.memory.bytes`.
+    /// The registry's share of `ottla.memory.bytes`.
     pub memory_bytes_max: usize,
-    /// For these three limits.
+    /// The per-principal allowances for the three limits above.
     pub allowances: [StateAllowance; 3],
 }
 
@@ -31,7 +31,7 @@ macro_rules! scope_config {
         }
 
         impl ScopeConfig {
-            /// Each field of this config, or else that of `below`.
+            /// Merges two configs. Fields that this config does not set are taken from `below`.
             pub(crate) fn over(self, below: &ScopeConfig) -> ScopeConfig {
                 ScopeConfig { $($field: self.$field.or_else(|| below.$field.clone()),)* }
             }
@@ -54,14 +54,14 @@ scope_config! {
     override_rule_set: RuleSet,
 }
 
-/// What a new schema must be able to do with earlier ones.
+/// The compatibility required between a new schema and earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CompatibilityLevel {
-    /// It reads what they wrote.
+    /// The new schema can read data written with earlier ones.
     pub backward: bool,
-    /// They read what it writes.
+    /// Earlier schemas can read data written with the new one.
     pub forward: bool,
-    /// With all of them, not only the latest.
+    /// The check covers all earlier schemas, not only the latest.
     pub transitive: bool,
 }
 
@@ -89,13 +89,13 @@ impl RegistrySettings {
 }
 
 impl ScopeConfig {
-    /// A level that another registry stored and this one does not know is taken for the strictest.
+    /// The compatibility level. An unknown level stored by another registry is treated as the strictest.
     pub(crate) fn level(&self) -> CompatibilityLevel {
         let strictest = CompatibilityLevel { backward: true, forward: true, transitive: true };
         self.compatibility_level.as_deref().and_then(CompatibilityLevel::named).unwrap_or(strictest)
     }
 
-    /// Its memory besides its size as JSON.
+    /// The memory that the config uses in addition to its size as JSON.
     pub(crate) fn overhead_bytes(&self) -> usize {
         let metadata = self.default_metadata.iter().chain(&self.override_metadata).map(SchemaMetadata::string_count);
         let rules = self.default_rule_set.iter().chain(&self.override_rule_set).map(RuleSet::string_count);

@@ -1,7 +1,7 @@
-//! The registry at one offset of its topic, and the replay that leads there. Pure.
+//! The registry's state at one offset of its topic, and the replay that builds it. Pure.
 //!
-//! Invariants: a clone shares everything, so it costs the same for any number of schemas. Replay skips what it cannot
-//! read, and never parses a schema. The highest id of a context never falls.
+//! Invariants: clones share all data, so cloning costs the same for any number of schemas. Replay skips unreadable
+//! records, and never parses a schema. A context's highest ID never decreases.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
@@ -17,15 +17,16 @@ use crate::subject::{self, GLOBAL_CONTEXT, context_of};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_web::WebError;
 
-/// The fewest IDs that an [`IdGap`] skips.
+/// The minimum number of IDs that an [`IdGap`] skips.
 const GAP_MIN: i32 = 100_000;
 
-/// Another cluster, or this one before a recovery, may have given out IDs that the topic lacks.
+/// A range of IDs to skip, because another cluster, or this one before a recovery, may have assigned IDs that the topic
+/// lacks.
 #[derive(Clone, Copy)]
 pub(crate) struct IdGap {
-    /// It applies to a context whose highest ID was written before this leader epoch.
+    /// The gap applies to a context whose highest ID was written before this leader epoch.
     pub before_epoch: LeaderEpoch,
-    /// The IDs to skip beyond [`GAP_MIN`].
+    /// The number of IDs to skip in addition to [`GAP_MIN`].
     pub extra: i32,
 }
 
@@ -45,37 +46,44 @@ pub(crate) struct RegistryState {
     /// The offset of the next record.
     pub end: Offset,
     versions: OrdMap<Place, Stored>,
-    /// By context and id; undeleted versions come first.
+    /// Versions indexed by context and ID. Non-deleted versions come first.
     by_id: OrdMap<(Arc<str>, i32, bool, Place), Stored>,
-    /// By guid and context.
+    /// Versions indexed by GUID and context.
     by_guid: OrdMap<(Guid, Arc<str>, Place), Stored>,
-    /// What is referred to, and by which version.
+    /// Referencing versions, keyed by the referenced version and then the referencing one.
     referrers: OrdMap<(Place, Place), Stored>,
-    /// By context, with the leader epoch of the batch that brought it.
+    /// Each context's highest ID, with the leader epoch of the batch that contained it.
     max_ids: OrdMap<Arc<str>, (i32, LeaderEpoch)>,
-    /// That of the batch that is being replayed.
+    /// The leader epoch of the batch that is being replayed.
     pub epoch: LeaderEpoch,
-    /// It is known only while writes are decided.
+    /// Set only while writes are being decided.
     pub id_gap: Option<IdGap>,
     contexts: OrdSet<String>,
     configs: OrdMap<String, Arc<ScopeConfig>>,
     modes: OrdMap<String, RegistryMode>,
-    /// The bytes of keys that are not Confluent's of today. Each needs a tombstone of its own.
+    /// Serialized keys that differ from Confluent's current encoding. Each needs its own tombstone.
     spellings: OrdSet<(RegistryKey, Bytes)>,
-    /// The keys of schemas that Karapace has deleted by an empty value, which Confluent takes for no deletion.
+    /// The keys of schemas that Karapace deleted with an empty value, which Confluent does not treat as a deletion.
     emptied: OrdMap<Bytes, Place>,
-    /// The last of Redpanda's records that counted: its sequence, and whether that was its offset.
+    /// The sequence of the last Redpanda record that took effect, and whether it equaled the record's offset.
     last_sequence: Option<(Offset, bool)>,
-    /// Subjects with a version, deleted or not.
+    /// The number of subjects that have a version, including soft-deleted ones.
     pub subject_count: usize,
-    /// Of all schemas, configs and modes.
+    /// The total size of all schemas, configs and modes.
     pub bytes: usize,
-    /// Their memory besides that.
+    /// The memory that they use in addition to `bytes`.
     overhead_bytes: usize,
 }
 
 fn first_place() -> Place {
     (Arc::default(), i32::MIN)
+}
+
+/// What an entry adds to the state: its own bytes, and the memory that it takes beyond those.
+#[derive(Clone, Copy)]
+pub(crate) struct RegistryEntrySize {
+    pub bytes: usize,
+    pub overhead_bytes: usize,
 }
 
 impl RegistryState {
@@ -106,7 +114,7 @@ impl RegistryState {
     /// Applies the record at `offset`. The error says why it was skipped.
     pub(crate) fn replay(&mut self, raw: &RawRecord, offset: Offset, at_ms: WallMillis) -> Result<(), String> {
         self.end = offset + 1;
-        // Records may have been written with the id of a schema that is skipped.
+        // Keep the ID reserved even if the schema is skipped, because records may have been produced with it.
         let keep_id = |_: &String| drop(claimed_id(raw).map(|(subject, id)| self.note_id(context_of(&subject), id)));
         let Some(RegistryRecord { key, sequence, value }) = raw.read(at_ms).inspect_err(keep_id)? else {
             return Ok(());
@@ -158,8 +166,9 @@ impl RegistryState {
         Ok(())
     }
 
-    /// Every node of Redpanda writes, and a record counts if it got the offset that its writer expected. In a copy of
-    /// the topic the offsets are others; there the first record with a sequence counts.
+    /// True if a Redpanda record takes effect. Every Redpanda node writes to the topic, and a record takes effect only
+    /// if it got the offset that its writer expected. In a copy of the topic the offsets differ, so there the first
+    /// record with a given sequence wins.
     fn has_won(&mut self, sequence: Offset, offset: Offset) -> bool {
         let is_next = |(last, was_in_place): (Offset, bool)| sequence > last && (sequence > offset || !was_in_place);
         let has_won = sequence == offset || self.last_sequence.is_none_or(is_next);
@@ -187,7 +196,7 @@ impl RegistryState {
         self.subject_count += usize::from(sibling.is_none());
         new.subject = sibling.unwrap_or(new.subject);
         self.note_context(&context);
-        let (bytes, overhead_bytes) = self.own_bytes(&new);
+        let RegistryEntrySize { bytes, overhead_bytes } = self.own_bytes(&new);
         self.bytes += bytes;
         self.overhead_bytes += overhead_bytes;
         let place = (new.subject.clone(), new.version);
@@ -206,7 +215,7 @@ impl RegistryState {
         self.by_guid.remove(&(old.guid, context, place.clone()));
         referred(&old).for_each(|target| drop(self.referrers.remove(&(target, place.clone()))));
         self.subject_count -= usize::from(!self.has_subject(&old.subject, true));
-        let (bytes, overhead_bytes) = self.own_bytes(&old);
+        let RegistryEntrySize { bytes, overhead_bytes } = self.own_bytes(&old);
         self.bytes = self.bytes.saturating_sub(bytes);
         self.overhead_bytes = self.overhead_bytes.saturating_sub(overhead_bytes);
     }
@@ -223,7 +232,7 @@ impl RegistryState {
         }
     }
 
-    /// Returns the context, shared.
+    /// Raises the context's highest ID to at least `id`, and returns the shared context name.
     fn note_id(&mut self, context: &str, id: i32) -> Arc<str> {
         let known = self.max_ids.get_key_value(context).map(|(context, max_id)| (context.clone(), *max_id));
         let (context, highest) = known.unwrap_or_else(|| (context.into(), (0, -1)));
@@ -238,38 +247,41 @@ impl RegistryState {
     }
 }
 
-/// What a version refers to.
+/// The versions that a version references.
 fn referred(one: &SchemaVersion) -> impl Iterator<Item = Place> {
     one.content.references.iter().map(|to| (subject::beside(&one.subject, &to.subject).into(), to.version))
 }
 
-/// The questions. Unless they say otherwise, they include soft-deleted versions.
+/// Queries. Unless stated otherwise, they include soft-deleted versions.
 impl RegistryState {
     pub(crate) fn version_count(&self) -> usize {
         self.versions.len()
     }
 
     /// The bytes and the overhead that a version adds, if it is not in the state.
-    pub(crate) fn own_bytes(&self, one: &SchemaVersion) -> (usize, usize) {
+    pub(crate) fn own_bytes(&self, one: &SchemaVersion) -> RegistryEntrySize {
         match self.with_id(context_of(&one.subject), one.id).next() {
-            Some(_) => (one.subject.len(), VERSION_BYTES),
-            None => (one.subject.len() + one.content.bytes(), VERSION_BYTES + one.content.overhead_bytes()),
+            Some(_) => RegistryEntrySize { bytes: one.subject.len(), overhead_bytes: VERSION_BYTES },
+            None => RegistryEntrySize {
+                bytes: one.subject.len() + one.content.bytes(),
+                overhead_bytes: VERSION_BYTES + one.content.overhead_bytes(),
+            },
         }
     }
 
-    /// Rejects what would exceed a limit, or the part of it that one principal may use.
+    /// Rejects an addition that would exceed a limit, or the share of that limit that one principal may use.
     pub(crate) fn check_room(
         &self,
         owner: &str,
         versions: usize,
-        (bytes, overhead): (usize, usize),
+        RegistryEntrySize { bytes, overhead_bytes }: RegistryEntrySize,
     ) -> Result<(), WebError> {
         let RegistrySettings { versions_max, bytes_max, memory_bytes_max, allowances, .. } = &*self.settings;
         let memory = self.bytes + self.overhead_bytes + 2 * STRING_BYTES * self.modes.len();
         let limits = [
             (versions, self.version_count(), *versions_max, "versions", "ottla.registry.versions.max"),
             (bytes, self.bytes, *bytes_max, "bytes", "ottla.registry.bytes.max"),
-            (bytes + overhead, memory, *memory_bytes_max, "bytes of memory", "one eighth of ottla.memory.bytes"),
+            (bytes + overhead_bytes, memory, *memory_bytes_max, "bytes of memory", "one eighth of ottla.memory.bytes"),
         ];
         for ((more, used, limit, unit, setting), allowance) in limits.into_iter().zip(allowances) {
             if more > 0 && !allowance.admit(owner, more, (used, limit)) {
@@ -292,7 +304,7 @@ impl RegistryState {
         self.versions(subject).rev().any(|one| with_deleted || !one.is_deleted)
     }
 
-    /// One version; [`LATEST`] is never a deleted one.
+    /// Looks up one version. [`LATEST`] never resolves to a deleted version.
     pub(crate) fn version(&self, subject: &str, version: i32, with_deleted: bool) -> Option<&Stored> {
         match version {
             LATEST => self.versions(subject).rev().find(|one| !one.is_deleted),
@@ -312,14 +324,14 @@ impl RegistryState {
         self.with_prefix(scope).take_while(move |one| !is_subject || *one.subject == *scope)
     }
 
-    /// The versions that have an id; undeleted ones first.
+    /// The versions with the given ID, non-deleted ones first.
     pub(crate) fn with_id(&self, context: &str, id: i32) -> impl Iterator<Item = &Stored> + use<'_> {
         let context: Arc<str> = context.into();
         let from = self.by_id.range((context.clone(), id, false, first_place())..);
         from.take_while(move |((of, other, ..), _)| *of == context && *other == id).map(|(_, one)| one)
     }
 
-    /// The newest version of a subject that has an id; an undeleted one if there is any.
+    /// A subject's newest version with the given ID, preferring a non-deleted one.
     pub(crate) fn with_id_in(&self, subject: &str, id: i32) -> Option<&Stored> {
         let context: Arc<str> = context_of(subject).into();
         let subject: Arc<str> = subject.into();
@@ -329,19 +341,19 @@ impl RegistryState {
         })
     }
 
-    /// The versions that have a guid, by context.
+    /// The versions with the given GUID, ordered by context.
     pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = &Stored> {
         let from = self.by_guid.range((guid, Arc::default(), first_place())..);
         from.take_while(move |((other, ..), _)| *other == guid).map(|(_, one)| one)
     }
 
-    /// The versions of a subject that have a guid, ascending.
+    /// A subject's versions with the given GUID, in ascending order.
     pub(crate) fn with_guid_in(&self, subject: &str, guid: Guid) -> impl DoubleEndedIterator<Item = &Stored> + use<'_> {
         let key = |version| (guid, context_of(subject).into(), (subject.into(), version));
         self.by_guid.range(key(i32::MIN)..=key(i32::MAX)).map(|(_, one)| one)
     }
 
-    /// The id that a context has given to this schema.
+    /// The ID assigned to this schema in a context.
     pub(crate) fn id_of(&self, context: &str, content: &SchemaContent) -> Option<i32> {
         let guid = content.guid();
         let from = self.by_guid.range((guid, context.into(), first_place())..);
@@ -353,12 +365,12 @@ impl RegistryState {
         self.max_ids.get(context).map_or(0, |(id, _)| *id)
     }
 
-    /// By context.
+    /// The highest ID of each context.
     pub(crate) fn max_ids(&self) -> impl Iterator<Item = (&str, i32)> {
         self.max_ids.iter().map(|(context, (id, _))| (&**context, *id))
     }
 
-    /// The ID for a new schema. Clients cache IDs and records hold them, so the first one after a failover or a
+    /// The ID for a new schema. Clients cache IDs and records contain them, so the first ID after a failover or a
     /// recovery skips those that may have been lost.
     pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
         let (id, epoch) = self.max_ids.get(context).copied().unwrap_or((0, -1));
@@ -366,7 +378,7 @@ impl RegistryState {
         id.checked_add(gap.unwrap_or(1))
     }
 
-    /// The versions that refer to one.
+    /// The versions that reference `to`.
     pub(crate) fn referrers(&self, to: &SchemaVersion) -> impl Iterator<Item = &Stored> + use<'_> {
         let place = (to.subject.clone(), to.version);
         let from = self.referrers.range((place.clone(), first_place())..);
@@ -382,7 +394,7 @@ impl RegistryState {
         context.is_empty() || self.contexts.contains(context)
     }
 
-    /// A subject, and if it names no context its namesakes in the other contexts.
+    /// The subject itself and, if it specifies no context, the subjects with the same name in the other contexts.
     pub(crate) fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = String> {
         let others = self.contexts().take_while(|_| context_of(subject).is_empty());
         [""].into_iter().chain(others).map(move |context| format!("{context}{subject}"))
@@ -392,7 +404,7 @@ impl RegistryState {
         self.configs.get(scope).map(Arc::as_ref)
     }
 
-    /// The config in force: each field from the nearest scope that sets it. An alias is not inherited.
+    /// The effective config: each field comes from the nearest scope that sets it. An alias is not inherited.
     pub(crate) fn config(&self, scope: &str) -> ScopeConfig {
         let nearest = scopes(scope).into_iter().filter_map(|scope| self.own_config(scope));
         let mut config = nearest.fold(ScopeConfig::default(), ScopeConfig::over);
@@ -400,7 +412,7 @@ impl RegistryState {
         ScopeConfig { alias: self.own_config(scope).and_then(|own| own.alias.clone()), ..config }
     }
 
-    /// The subject that requests for this one go to.
+    /// Resolves the subject's alias, if it has one, to the subject that requests are redirected to.
     pub(crate) fn aliased(&self, subject: &str) -> String {
         let alias = self.own_config(subject).and_then(|config| config.alias.as_deref());
         alias.filter(|alias| !alias.is_empty()).map_or_else(|| subject.to_owned(), |to| subject::beside(subject, to))
@@ -415,7 +427,7 @@ impl RegistryState {
         self.modes.get(scope).copied()
     }
 
-    /// The mode in force.
+    /// The effective mode.
     pub(crate) fn mode(&self, scope: &str) -> RegistryMode {
         scopes(scope).into_iter().find_map(|scope| self.own_mode(scope)).unwrap_or(RegistryMode::ReadWrite)
     }
@@ -426,13 +438,13 @@ impl RegistryState {
         behind.take_while(move |scope| scope.starts_with(context)).filter(move |scope| context_of(scope) == context)
     }
 
-    /// Real tombstones in the place of Karapace's, unless the version has come back under another spelling.
+    /// Real tombstones to replace Karapace's empty values, unless the version was recreated under another key encoding.
     pub(crate) fn overdue_tombstones(&self) -> impl Iterator<Item = RawRecord> {
         let gone = self.emptied.iter().filter(|(_, place)| !self.versions.contains_key(*place));
         gone.map(|(key, _)| RawRecord { key: key.clone(), value: None })
     }
 
-    /// The records that delete a key in every spelling that the topic has.
+    /// Tombstones for a key, one for each encoding of it in the topic.
     pub(crate) fn tombstones(&self, key: RegistryKey) -> Vec<RawRecord> {
         let from = self.spellings.range((Included((key.clone(), Bytes::new())), Unbounded));
         let others = from.take_while(|(other, _)| *other == key).map(|(_, bytes)| bytes.clone());

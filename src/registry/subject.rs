@@ -1,6 +1,6 @@
-//! The names of subjects and contexts, and the rights that a caller has on them.
+//! Subject and context names, and a caller's permissions on them.
 //!
-//! A subject is kept as `:.context:name`, or as its bare name in the default context.
+//! A subject is stored as `:.context:name`, or as its bare name in the default context.
 
 use crate::errors;
 use ottla_web::{CLUSTER_NAME, Caller, Operation, ResourceType, WebError};
@@ -9,11 +9,12 @@ use ottla_web::{CLUSTER_NAME, Caller, Operation, ResourceType, WebError};
 pub(crate) const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
 /// A name that no registry lets a client register.
 pub(crate) const RESERVED_NAME: &str = "__EMPTY";
-/// In front of a prefix: in every context.
+/// Placed before a subject prefix to match it in every context.
 pub(crate) const ANY_CONTEXT: &str = ":*:";
 const BYTES_MAX: usize = 1024;
 
-/// The context of a subject with its colons, empty for the default one; and the rest.
+/// Splits a subject into its context and the rest. The context includes its colons, and is empty for the default
+/// context.
 pub(crate) fn split(subject: &str) -> (&str, &str) {
     let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     subject.split_at(end.map_or(0, |end| end + 3))
@@ -23,19 +24,20 @@ pub(crate) fn context_of(subject: &str) -> &str {
     split(subject).0
 }
 
-/// A subject as it is kept.
+/// Converts a subject to the form in which it is stored.
 pub(crate) fn normalized(subject: &str) -> String {
     let is_open_context = subject.starts_with(":.") && context_of(subject).is_empty();
     let whole = if is_open_context { format!("{subject}:") } else { subject.to_owned() };
     whole.strip_prefix(":.:").map_or_else(|| whole.clone(), str::to_owned)
 }
 
-/// A subject without a context is in that of `parent`; `:.:` says that the default one is meant.
+/// Resolves `subject` relative to `parent`: a subject without a context inherits the parent's. The prefix `:.:` selects
+/// the default context explicitly.
 pub(crate) fn beside(parent: &str, subject: &str) -> String {
     if subject.starts_with(":.") { normalized(subject) } else { format!("{}{subject}", context_of(parent)) }
 }
 
-/// The context called `.name`, `name` or `:.name:`, with its colons.
+/// Parses a context name given as `.name`, `name` or `:.name:`, and returns it with its colons.
 pub(crate) fn context_named(name: &str) -> Result<String, WebError> {
     let bare = name.trim_matches(':');
     match bare.contains(':') {
@@ -44,12 +46,12 @@ pub(crate) fn context_named(name: &str) -> Result<String, WebError> {
     }
 }
 
-/// A context as answers and records name it: `.` or `.name`.
+/// A context's name as it appears in responses and records: `.` or `.name`.
 pub(crate) fn context_name(context: &str) -> &str {
     if context.is_empty() { "." } else { context.trim_matches(':') }
 }
 
-/// Refuses a name under which nothing may be stored. A config or a mode may also be that of a context.
+/// Rejects a name under which nothing may be stored. For a config or a mode, the name may also be a context.
 pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
     let (context, name) = split(subject);
     let why = if subject.len() > BYTES_MAX {
@@ -68,32 +70,33 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
     Err(errors::invalid_subject(subject, why))
 }
 
-/// What a caller may do with subjects. Without a caller, as when the broker checks records, everything.
+/// A caller's permissions on subjects. Without a caller, as when the broker validates records, everything is allowed.
 #[derive(Clone)]
 pub(crate) struct SubjectPermissions(pub Option<Caller>);
 
 impl SubjectPermissions {
-    /// Whose share of the registry's limits is used.
+    /// The principal whose share of the registry's limits is used.
     pub(crate) fn owner(&self) -> &str {
         self.0.as_ref().map_or("", |caller| caller.owner())
     }
 
-    /// True if an answer may show this subject.
+    /// True if a response may include this subject.
     pub(crate) fn allow(&self, operation: Operation, subject: &str) -> bool {
         let Some(caller) = &self.0 else { return true };
         let (resource_type, name) = resource(subject);
-        // A producer has to find its schema, and a refusal to register would show the schema to it anyway.
+        // Write implies Read: a producer must be able to find its schema, and a rejected registration would reveal the
+        // schema to it anyway.
         let allows = |operation| {
             caller.may_see(operation, resource_type, name) && denied_topic(caller, operation, subject).is_none()
         };
         allows(operation) || operation == Operation::Read && allows(Operation::Write)
     }
 
-    /// Refuses the request unless the caller has this right; the audit log is told.
+    /// Denies the request unless the caller has this permission. The check is reported to the audit log.
     pub(crate) fn demand(&self, operation: Operation, subject: &str) -> Result<(), WebError> {
         let Some(caller) = &self.0 else { return Ok(()) };
         if self.allow(operation, subject) {
-            // For the audit log, which can also record what is allowed.
+            // Repeat the check for the audit log, which can also record allowed operations.
             let (resource_type, name) = resource(subject);
             _ = caller.may_see(operation, resource_type, name) && caller.may(operation, resource_type, name);
             return Ok(());
@@ -104,7 +107,7 @@ impl SubjectPermissions {
         Err(WebError::new(40301, format!("{} is not authorized: requires {operation:?} on {on}", caller.name())))
     }
 
-    /// Audits the denial of a subject that the caller has not named, and must not learn.
+    /// Audits a denial on a subject that the caller did not name, and whose name must not be revealed to it.
     pub(crate) fn audit_hidden(&self, operation: Operation, subject: &str) {
         if let Some(caller) = &self.0 {
             caller.audit_hidden_denial(operation, denying_resource(caller, operation, subject).1);
@@ -116,7 +119,8 @@ fn denying_resource<'a>(caller: &Caller, operation: Operation, subject: &'a str)
     denied_topic(caller, operation, subject).map_or_else(|| resource(subject), |topic| (ResourceType::Topic, topic))
 }
 
-/// The topic of a subject, if an ACL denies it. That holds in every context, and under `TopicRecordNameStrategy`.
+/// The subject's topic, if an ACL denies the operation on it. The denial applies in every context, and under
+/// `TopicRecordNameStrategy`.
 fn denied_topic<'a>(caller: &Caller, operation: Operation, subject: &'a str) -> Option<&'a str> {
     let name = split(subject).1;
     let is_record_name = |it: &str| (it.contains('.') || it.starts_with(char::is_uppercase)) && !it.ends_with(".proto");
@@ -125,7 +129,7 @@ fn denied_topic<'a>(caller: &Caller, operation: Operation, subject: &'a str) -> 
     (!topic.is_empty() && topic != resource(subject).1 && caller.is_denied(operation, topic)).then_some(topic)
 }
 
-/// The resource whose ACLs hold for a subject: its topic, or the cluster for a context and for the whole registry.
+/// The resource whose ACLs apply to a subject: its topic, or the cluster for a context and for the whole registry.
 fn resource(subject: &str) -> (ResourceType, &str) {
     match split(subject) {
         (_, "") => (ResourceType::Cluster, CLUSTER_NAME),

@@ -1,8 +1,9 @@
-//! Scripts of requests, in `scripts/`. Below each request stand its answer and its records; `UPDATE=1` writes them.
+//! Runs the request scripts in `scripts/`. Each request is followed by its expected response and records; `UPDATE=1`
+//! regenerates them.
 //!
-//! In a body, text between backticks is put into quotes. `record KEY VALUE` is a record that another client has
-//! produced; `compact` keeps the last record of each key, drops tombstones, and loads what is left. After every script
-//! the state that a compacted log gives must answer as the live one does.
+//! In a body, text between backticks is quoted. `record KEY VALUE` is a record produced by another client. `compact`
+//! keeps the last record of each key, drops tombstones, and loads what is left. After every script, the state loaded
+//! from a compacted log must respond exactly as the live state does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +62,7 @@ impl RegistryStage {
             Ok(decision) => decision,
             Err(refused) => return vec![format!("{} {}", refused.code, refused.message)],
         };
-        let response = Some(String::from_utf8(decision.answer).unwrap()).filter(|response| !response.is_empty());
+        let response = Some(String::from_utf8(decision.response).unwrap()).filter(|response| !response.is_empty());
         let mut lines = vec![response.unwrap_or("204".into())];
         for record in decision.records {
             let value = record.value.as_deref().map_or("tombstone".into(), String::from_utf8_lossy);

@@ -1,6 +1,7 @@
-//! The threads that work on schemas. They have the large stack that deep schemas need, and yield to the broker's own.
+//! The schema worker threads. They have the large stack that deeply nested schemas need, and yield to the broker's own
+//! threads.
 //!
-//! Invariants: a thread starts when it is first needed. There are never more than jobs that run at once.
+//! Invariants: a thread starts when it is first needed. There are never more threads than concurrently running jobs.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -26,12 +27,13 @@ impl SchemaThreads {
         SchemaThreads { env: env.clone(), turns: FairPool::new(jobs_max), idle: Arc::default() }
     }
 
-    /// Runs a job when its turn has come; inline in the simulation. It keeps its turn if the caller stops waiting.
+    /// Runs a job once a slot is free, or inline in the simulation. The job keeps its slot even if the caller stops
+    /// waiting.
     pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         self.run_for(&Arc::default(), job).await
     }
 
-    /// As [`SchemaThreads::run`], within the share of one principal.
+    /// Like [`SchemaThreads::run`], but within one principal's share of the threads.
     pub(crate) async fn run_for<T: Send + 'static>(
         &self,
         owner: &Arc<str>,
@@ -49,7 +51,7 @@ impl SchemaThreads {
             let outcome = catch_unwind(AssertUnwindSafe(job));
             idle.lock().push(same_thread);
             drop(turn);
-            // The caller may have gone.
+            // The caller may have stopped waiting.
             let _ = done.send(outcome);
         }));
         assert!(sent.is_ok(), "a thread ends only when nothing can send to it");

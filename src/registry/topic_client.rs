@@ -1,7 +1,8 @@
 //! A client for the registry's topic, and the requests that no other client sends.
 //!
-//! Invariant: a request is sent once, and ends when the topic gets another leader. After that, or after a request
-//! without a response, the next one has new connections and new metadata: the old leader may hang, or still answer.
+//! Invariant: a request is sent only once, and is aborted when the topic's leader changes. After that, or after a
+//! request that got no response, the next request uses new connections and new metadata, because the old leader may
+//! hang or may still respond.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +22,12 @@ use ottla_image::{ClusterImage, PartitionRegistration};
 
 /// After this time a request has failed.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// The replica ids of ListOffsets: a consumer, and a client that followers answer too.
+/// Replica IDs for ListOffsets: a consumer, and a debugging client, to which followers respond too.
 const CONSUMER: BrokerId = BrokerId(-1);
 const DEBUGGER: BrokerId = BrokerId(-2);
 
 pub(crate) type ClientMaker = Arc<dyn Fn(&str) -> Option<KafkaClient> + Send + Sync>;
-/// `None` without a topic.
+/// The topic's ID and leader epoch; `None` if the topic does not exist.
 type Leadership = Option<(TopicId, LeaderEpoch)>;
 
 pub(crate) struct TopicClient {
@@ -58,12 +59,13 @@ impl TopicClient {
         outcome.inspect_err(|why| drop(self.current.lock().take_if(|_| why.code() == ErrorCode::NetworkException)))
     }
 
-    /// The end of all that was acknowledged before this call.
+    /// The end offset of everything that was acknowledged before this call.
     ///
-    /// A leader that was deposed and has not heard of it would name an earlier one. Its successor is one of the
-    /// replicas that were eligible, and refuses the old epoch; so each of them is asked too.
+    /// A leader that does not yet know that it was deposed would report an earlier offset. Its successor is one of the
+    /// eligible replicas and rejects the old epoch, so each of those replicas is queried too.
     pub(crate) async fn acknowledged_end(&self, partition: &PartitionRegistration) -> Result<Offset, ClientError> {
-        // A successor from the ELR commits only with more replicas than the ISR has: perhaps not without one of them.
+        // A successor from the ELR can commit only with more replicas than the ISR has. Query the ELR only if that is
+        // possible without any ISR member.
         let outside = if partition.replicas.len() > 2 * partition.isr.len() { &partition.elr[..] } else { &[] };
         let eligible = partition.isr.iter().chain(outside).filter(|id| Some(**id) != partition.leader);
         let witnesses = eligible.filter(|_| !sabotage::on(sabotage::DeposedLeaderBelieved));

@@ -1,7 +1,9 @@
-//! Validation in the broker: every key or value of a batch must name a schema that is registered under its subject.
+//! Broker-side schema validation: every key or value in a batch must reference a schema that is registered under its
+//! subject.
 //!
-//! Invariants: the payload is never read, and null passes. A batch is refused for an unknown schema only from a state
-//! that has caught up; if there is none, the error is one that producers retry. Nothing waits for HTTP work.
+//! Invariants: the payload is never read, and null passes. A batch is rejected for an unknown schema only based on a
+//! state that has caught up; without such a state, the error is one that producers retry. Validation never waits for
+//! work on HTTP requests.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -21,25 +23,26 @@ use ottla_config::SubjectStrategy;
 use ottla_records::{BatchHeader, Codec, ProduceRefused, Record, RecordChoice, visit_records};
 use ottla_schemas::SchemaType;
 
-/// A larger batch is not read on the thread of its connection.
+/// A larger batch is not read on its connection's thread.
 const INLINE_BYTES_MAX: usize = 128 << 10;
-/// Most records that a refusal names.
+/// The maximum number of records that a rejection lists.
 const FAULTS_MAX: usize = 100;
 const PARTS: [&str; 2] = ["key", "value"];
 
-/// One batch and what its topic demands.
+/// One batch, and the validation that its topic requires.
 struct BatchCheck {
     topic: String,
-    /// Of keys and of values.
+    /// The subject name strategies for keys and for values.
     strategies: [Option<SubjectStrategy>; 2],
     batch: Bytes,
 }
 
-/// What was said of a key (0) or a value (1) with a schema and message indexes.
+/// Cached validation results, keyed by part (0 for the key, 1 for the value), schema and message indexes.
 type Verdicts = BTreeMap<(usize, SchemaRef, Vec<i32>), Result<(), String>>;
 
 impl SchemaRegistry {
-    /// Checks a batch that has passed the checks of its format, so that it decodes within the topic's limits.
+    /// Validates a batch. The batch must already have passed the format checks, so that it decodes within the topic's
+    /// limits.
     pub fn check_batch(
         &self,
         topic: String,
@@ -89,13 +92,13 @@ impl SchemaRegistry {
 }
 
 impl BatchCheck {
-    /// The records at fault, by their index in the batch.
+    /// The invalid records, by their index in the batch.
     fn faults(&self, names: &mut NameSource<'_>) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
         let mut faults = Vec::new();
         let mut verdicts = Verdicts::new();
         let mut index = 0;
         visit_records(&self.batch, &RecordChoice::since(i64::MIN), |record| {
-            let checked = |part: usize| self.check(names, &mut verdicts, (&record, part)).map_err(|why| (part, why));
+            let checked = |part: usize| self.check(names, &mut verdicts, &record, part).map_err(|why| (part, why));
             if let Err((part, why)) = (0..2).try_for_each(checked) {
                 faults.push((index, Some(format!("The {} of record {index} is invalid: {why}", PARTS[part]))));
             }
@@ -109,7 +112,8 @@ impl BatchCheck {
         &self,
         names: &mut NameSource<'_>,
         verdicts: &mut Verdicts,
-        (record, part): (&Record, usize),
+        record: &Record,
+        part: usize,
     ) -> Result<(), String> {
         let (Some(strategy), Some(data)) = (self.strategies[part], [&record.key, &record.value][part]) else {
             return Ok(());

@@ -1,7 +1,8 @@
-//! Parses schemas with all that they refer to, and keeps the last ones.
+//! Parses schemas together with everything that they reference, and caches the most recently used ones.
 //!
-//! Invariants: the cache is bounded by the bytes of its texts and the steps that made its trees and codecs. Each job on
-//! a schema has a budget of its own, and all jobs of one request together have [`BUDGETS_MAX`] of them.
+//! Invariants: the cache is bounded by the size of its schema texts and by the steps spent building its trees and
+//! codecs. Each job on a schema has its own budget, and all jobs of one request together may use [`BUDGETS_MAX`]
+//! budgets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -16,25 +17,25 @@ use crate::subject;
 use ottla_schemas::{ParsedSchema, RecordCodec, Referenced, SchemaError, Strictness, WorkBudget};
 use ottla_web::WebError;
 
-/// Most schemas that one refers to, directly or not, and their bytes.
+/// The maximum number and total size of the schemas that one schema references, directly or indirectly.
 const REFERENCED_MAX: usize = 1000;
 const REFERENCED_BYTES_MAX: usize = 16 << 20;
 const CACHED_WEIGHT_MAX: usize = 2 << 20;
-/// So many stay in the cache whatever their size: a key and a value, or an old and a new schema.
+/// This many entries stay in the cache regardless of their size: a key and a value schema, or an old and a new schema.
 const CACHED_MIN: usize = 2;
 const BUDGETS_MAX: u64 = 10;
 
-/// A schema and the versions that it refers to, by the names of their references; each after those that it needs.
+/// A schema and the versions that it references, by reference name. Each version is listed after its dependencies.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkedSchema {
     pub content: Arc<SchemaContent>,
     pub referenced: Vec<(String, Stored)>,
 }
 
-/// The schemas that were parsed last.
+/// An LRU cache of parsed schemas.
 #[derive(Default)]
 pub(crate) struct ParsedSchemas {
-    /// By [`LinkedSchema::key`], with the time of the last use and the weight.
+    /// Keyed by [`LinkedSchema::key`]. Each entry has the time of its last use and its weight.
     entries: BTreeMap<Vec<usize>, (Arc<CachedSchema>, u64, usize)>,
     by_use: BTreeMap<u64, Vec<usize>>,
     uses: u64,
@@ -42,23 +43,23 @@ pub(crate) struct ParsedSchemas {
 }
 
 pub(crate) struct CachedSchema {
-    /// Keeps the addresses in the key from being used again.
+    /// Prevents the addresses in the key from being reused.
     linked: LinkedSchema,
     pub parsed: ParsedSchema,
     codec: OnceLock<Result<RecordCodec, SchemaError>>,
 }
 
-/// Does the work on schemas for one request.
+/// Performs the schema work for one request.
 pub struct SchemaWorker {
     cache: Arc<Mutex<ParsedSchemas>>,
     steps_max: u64,
     steps: u64,
-    /// The most text that one key or value may become.
+    /// The maximum size of the text that one key or value may be converted to.
     pub(crate) text_bytes_max: usize,
 }
 
 impl LinkedSchema {
-    /// Finds what a schema of `subject` refers to. Of two references with one name the first counts.
+    /// Resolves the references of a schema in `subject`. If two references have the same name, the first wins.
     pub(crate) fn of(state: &RegistryState, subject: &str, content: &Arc<SchemaContent>) -> Result<Self, WebError> {
         let mut referenced = Vec::new();
         let mut names = BTreeSet::new();
@@ -85,7 +86,7 @@ impl LinkedSchema {
         Ok(LinkedSchema { content: Arc::clone(content), referenced })
     }
 
-    /// Equal for two that are alive only if they have the very same contents.
+    /// A cache key made of addresses. Two live values have equal keys only if they share the same content allocations.
     pub(crate) fn key(&self) -> Vec<usize> {
         self.contents().map(|content| Arc::as_ptr(content).addr()).collect()
     }
@@ -109,7 +110,7 @@ impl ParsedSchemas {
         Some(Arc::clone(found))
     }
 
-    /// Keeps a schema, and counts `steps` more for it.
+    /// Caches a schema, and adds `steps` to its weight.
     fn keep(&mut self, new: &Arc<CachedSchema>, steps: u64) {
         let key = new.linked.key();
         let mut added = usize::try_from(steps).unwrap_or(usize::MAX).min(CACHED_WEIGHT_MAX);
@@ -152,7 +153,7 @@ impl SchemaWorker {
         self.run(|budget| ParsedSchema::parse(schema_type, text, &referenced, strictness, budget))
     }
 
-    /// A schema that is stored, from the cache if it is there.
+    /// Parses a stored schema, or returns it from the cache.
     pub(crate) fn cached(&mut self, linked: &LinkedSchema) -> Result<Arc<CachedSchema>, WebError> {
         if let Some(found) = self.cache.lock().find(&linked.key()) {
             return Ok(found);
@@ -164,7 +165,7 @@ impl SchemaWorker {
         Ok(new)
     }
 
-    /// Converts one record by the codec of a stored schema, within a budget of its own.
+    /// Converts one record with a stored schema's codec. Each record has its own budget.
     pub(crate) fn convert(
         &mut self,
         linked: &LinkedSchema,
@@ -196,12 +197,12 @@ impl SchemaWorker {
         Ok(Md5::digest(self.run(|budget| parsed.identity(budget))?).into())
     }
 
-    /// As [`SchemaWorker::identity`], computed once for each content; `None` if it does not parse.
+    /// Like [`SchemaWorker::identity`], but computed only once per content; `None` if the schema does not parse.
     pub(crate) fn stored_identity(&mut self, state: &RegistryState, one: &Stored) -> Result<Option<Guid>, WebError> {
         if let Some(known) = one.content.identity.get() {
             return Ok(*known);
         }
-        // During an import, what it refers to may come later.
+        // During an import, the referenced schemas may arrive later.
         let Ok(linked) = LinkedSchema::of(state, &one.subject, &one.content) else { return Ok(None) };
         let identity = self.parse(&linked, Strictness::Stored).and_then(|parsed| self.identity(&parsed)).ok();
         self.check_steps()?;

@@ -1,9 +1,9 @@
-//! Writes to the registry's topic. All requests that wait are decided as one round, on a state that has caught up, and
-//! their records are appended as one batch, only if the log still ends where that state does. If another node was
-//! faster, the round is decided again.
+//! Writes to the registry's topic. All pending requests are decided together in one round, against a state that has
+//! caught up. Their records are appended as one batch, but only if the log still ends where that state does. If another
+//! node appended first, the round is decided again.
 //!
-//! Invariants: no outcome of a round is told before its batch is committed. A batch whose fate is unknown is sent
-//! again as it is, never decided again. Nothing is written while another registry has the topic.
+//! Invariants: no outcome of a round is reported before its batch is committed. A batch whose outcome is unknown is
+//! resent unchanged, never decided again. Nothing is written while another registry owns the topic.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,14 +28,14 @@ use ottla_web::WebError;
 
 const WAITING_MAX: usize = 1024;
 const ROUND_WRITES_MAX: usize = 64;
-/// A round takes no further request once its batch has this size.
+/// A round accepts no further requests once its batch reaches this size.
 const ROUND_BYTES: usize = 512 << 10;
-/// Most tombstones of others that a round makes up for.
+/// The maximum number of tombstones that a round writes to replace other registries' empty values.
 const OVERDUE_MAX: usize = 1000;
-/// What a batch adds to the key and the value of its only record.
+/// The bytes that a single-record batch adds to the record's key and value.
 const RECORD_OVERHEAD_BYTES: usize = 80;
 
-/// Decides one request; it is called again if the log has moved.
+/// Decides one request. It is called again if the log has advanced.
 pub(crate) trait Decide<T>:
     FnMut(&RegistryState, &mut SchemaWorker) -> Result<RegistryDecision<T>, WebError> + Send + 'static
 {
@@ -45,9 +45,9 @@ impl<T, F: FnMut(&RegistryState, &mut SchemaWorker) -> Result<RegistryDecision<T
 {
 }
 
-/// A request in a round, whatever its answer is.
+/// A request in a round, with its response type erased.
 trait QueuedWrite: Send {
-    /// Its records; the outcome is kept for [`QueuedWrite::finish`].
+    /// Decides the request and returns its records. The outcome is kept for [`QueuedWrite::finish`].
     fn decide(&mut self, state: &RegistryState, worker: &mut SchemaWorker, bytes_max: usize) -> Vec<RawRecord>;
     fn is_abandoned(&self) -> bool;
     fn finish(self: Box<Self>, committed: Result<(), WebError>);
@@ -85,7 +85,8 @@ impl<T: Send, D: Decide<T>> QueuedWrite for WaitingWrite<T, D> {
                 ))),
                 _ => Ok(decision),
             });
-        let (records, outcome) = decided.map_or_else(|why| (Vec::new(), Err(why)), |one| (one.records, Ok(one.answer)));
+        let (records, outcome) =
+            decided.map_or_else(|why| (Vec::new(), Err(why)), |one| (one.records, Ok(one.response)));
         self.outcome = Some(outcome);
         records
     }
@@ -96,7 +97,7 @@ impl<T: Send, D: Decide<T>> QueuedWrite for WaitingWrite<T, D> {
 
     fn finish(self: Box<Self>, committed: Result<(), WebError>) {
         let WaitingWrite { outcome, caller, .. } = *self;
-        // The caller may have gone.
+        // The caller may have stopped waiting.
         let _ = caller.send(committed.and_then(|()| outcome.expect("a round decides before it commits")));
     }
 }
@@ -106,7 +107,8 @@ impl TopicWriter {
         TopicWriter { follower: Arc::clone(follower), queue: OnceLock::new() }
     }
 
-    /// Decides a request until its records are committed. `worker` serves every later write too.
+    /// Decides a request, repeatedly if necessary, until its records are committed. The first call's `worker` is used
+    /// for all later writes too.
     pub(crate) async fn write<T: Send + 'static>(
         &self,
         worker: impl Fn() -> SchemaWorker + Send + Sync + 'static,
@@ -148,16 +150,16 @@ impl WriteRounds {
             let room = ROUND_WRITES_MAX - writes.len();
             writes.extend(std::iter::from_fn(|| waiting.try_recv().ok()).take(room));
             let began = env.now();
-            // A task of its own, so that a panic ends one round only.
+            // Run the round in its own task, so that a panic aborts only that round.
             writes = env.spawn(Arc::clone(&self).round(writes)).await.unwrap_or_default();
             if self.follower.image().brokers.len() > 1 {
-                // The node nearest to the leader would else win every race.
+                // Back off for a random time, or the node nearest to the leader would win every race.
                 env.sleep((env.now() - began).min(PAUSE).mul_f64(env.random_below(200) as f64 / 100.0)).await;
             }
         }
     }
 
-    /// Answers the first of `writes`, and returns those that did not fit.
+    /// Completes as many of `writes` as fit into one round, in order, and returns the rest.
     async fn round(self: Arc<Self>, mut writes: Vec<Box<dyn QueuedWrite>>) -> Vec<Box<dyn QueuedWrite>> {
         let deadline = self.follower.parts.env.now() + self.timeout;
         let (count, committed) = loop {
@@ -186,7 +188,8 @@ impl WriteRounds {
         writes
     }
 
-    /// How many of `writes` are decided, each on the state that those before it leave, and their batch.
+    /// Decides `writes` in order, each against the state that the previous ones leave. Returns how many were decided,
+    /// and their batch.
     fn decide(&self, state: &RegistryState, writes: &mut [Box<dyn QueuedWrite>]) -> (usize, Option<RestoredBatch>) {
         let now_ms: WallMillis = self.follower.parts.env.wall_ms();
         let bytes_max = self.follower.topic_settings().max_message_bytes;
@@ -227,7 +230,8 @@ impl WriteRounds {
                 Ok(None) if on.topic.is_none() => return Ok(false),
                 Ok(None) => match self.client.call(produce).await {
                     Ok(_) => {
-                        // Then this node's next answer has it, even if the leader is gone by then.
+                        // Wait for the replay, so that this node's next response includes the write even if the leader
+                        // has become unavailable.
                         self.follower.reached((on.topic, at + 1), REQUEST_TIMEOUT).await;
                         return Ok(true);
                     }
@@ -250,7 +254,7 @@ impl WriteRounds {
         }
     }
 
-    /// True if the log has this batch at `at`; `None` if the leader does not say.
+    /// True if the log has this batch at offset `at`; `None` if the leader does not report it either way.
     async fn is_stored(&self, batch: &RestoredBatch, at: Offset) -> Option<bool> {
         let fetch =
             |client: KafkaClient| async move { client.fetch(&self.follower.topic, 0, at, Visible::Everything).await };
@@ -259,7 +263,7 @@ impl WriteRounds {
         Some(first.base_offset == at && first.crc == batch.header.crc)
     }
 
-    /// Creates the topic if there is none. Returns why nothing may be written, if that is so.
+    /// Creates the topic if it does not exist. If writes are not allowed, returns the reason.
     async fn prepare(&self, on: &Replayed) -> Result<Option<WebError>, ClientError> {
         let topic = &self.follower.topic;
         let config = self.follower.parts.config.load_full();
@@ -269,7 +273,7 @@ impl WriteRounds {
             return Ok(Some(errors::not_permitted(why)));
         }
         let group = &config.broker().ottla_registry_group_id;
-        // To ask for a coordinator would create the topic of the offsets.
+        // Looking up a coordinator would create the consumer offsets topic.
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
         if has_groups && self.client.has_members(group).await? {
             let why = format!(

@@ -131,7 +131,8 @@ impl RestInstances {
 
     pub(crate) fn add(
         &self,
-        (key, caller): (InstanceKey, &Caller),
+        key: InstanceKey,
+        caller: &Caller,
         habits: ReadHabits,
         consumer: GroupConsumer,
     ) -> Result<(), WebError> {

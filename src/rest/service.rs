@@ -9,10 +9,10 @@ use ottla_base::env::BoxFuture;
 use ottla_web::{ServedRequest, WebError, WebResponse, WebService};
 
 impl WebService for RestProxy {
-    fn answer(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
+    fn respond(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
         match request.path.first().is_some_and(|first| first == "v3") {
-            true => Box::pin(v3::answer(self, request)),
-            false => Box::pin(v2::answer(self, request)),
+            true => Box::pin(v3::respond(self, request)),
+            false => Box::pin(v2::respond(self, request)),
         }
     }
 

@@ -1,11 +1,13 @@
-//! The work that one request may cause, counted in steps and in depth.
+//! Limits the work that one request may cause, measured in steps and in nesting depth.
 
 use crate::terms::SchemaError;
 
-/// The stack on which [`WorkBudget::DEPTH_MAX`] levels fit, also without optimisation. Only what is used takes memory.
+/// The stack size that fits [`WorkBudget::DEPTH_MAX`] levels, even in an unoptimized build. Only the part in use takes
+/// memory.
 pub const STACK_BYTES: usize = 256 << 20;
 
-/// What is left to one request. A step is about one node visited or 16 bytes made, a tenth of a microsecond.
+/// The remaining work budget of one request. A step is roughly one node visited or 16 bytes produced, about a tenth of
+/// a microsecond.
 #[derive(Debug)]
 pub struct WorkBudget {
     steps_max: u64,
@@ -18,19 +20,19 @@ pub struct WorkBudget {
 impl WorkBudget {
     /// The default of `ottla.registry.work.steps.max`.
     pub const STEPS_DEFAULT: u64 = 20_000_000;
-    /// Most types, `$ref`s or imports that lead from one to the next.
+    /// The maximum length of a chain of types, `$ref`s or imports.
     pub const DEPTH_MAX: usize = 10_000;
 
     pub fn new(steps_max: u64) -> WorkBudget {
         WorkBudget { steps_max, steps: 0, depth: 0, text_bytes: 0, text_bytes_max: usize::MAX }
     }
 
-    /// Limits the text that a record may become.
+    /// Limits the size of the text that a record may be converted to.
     pub fn limit_text(&mut self, bytes_max: usize) {
         self.text_bytes_max = bytes_max;
     }
 
-    /// Counts one step, and text that was made.
+    /// Charges one step, plus the cost of `bytes` of generated text.
     pub(crate) fn spend_text(&mut self, bytes: usize) -> Result<(), SchemaError> {
         self.text_bytes += bytes;
         if self.text_bytes > self.text_bytes_max {
@@ -42,7 +44,7 @@ impl WorkBudget {
         self.spend(1 + bytes / 16)
     }
 
-    /// Counts steps. Once it has failed, it always does.
+    /// Charges `steps` to the budget. Once a call has failed, all later calls fail too.
     pub fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
         self.steps = self.steps.saturating_add(steps as u64);
         if self.is_used_up() {
@@ -55,17 +57,18 @@ impl WorkBudget {
         Ok(())
     }
 
-    /// The steps that were counted.
+    /// The number of steps charged so far.
     pub fn spent(&self) -> u64 {
         self.steps
     }
 
-    /// True once [`WorkBudget::spend`] has failed: the fault is then not that of the schema at hand alone.
+    /// True once [`WorkBudget::spend`] has failed. An error is then not attributable to the current schema alone.
     pub fn is_used_up(&self) -> bool {
         self.steps > self.steps_max
     }
 
-    /// Goes one level down, for one step. [`WorkBudget::leave`] follows if this succeeds.
+    /// Descends one nesting level, at the cost of one step. On success, the caller must later call
+    /// [`WorkBudget::leave`].
     pub fn enter(&mut self) -> Result<(), SchemaError> {
         self.spend(1)?;
         if self.depth >= Self::DEPTH_MAX {

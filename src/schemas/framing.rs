@@ -1,31 +1,31 @@
-//! How a key or a value names its schema: by a prefix, or by a header of its record. Pure.
+//! The wire format by which a key or value identifies its schema: a prefix, or a record header. Pure.
 
 use crate::terms::{SchemaError, SchemaType};
 
-/// Most messages inside each other that indexes name.
+/// The maximum number of message indexes, which is the nesting depth of the message that they select.
 const INDEXES_MAX: i64 = 1000;
 
-/// The name of a schema in a record.
+/// A schema's identifier in a record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SchemaRef {
     Id(i32),
     Guid([u8; 16]),
 }
 
-/// A key or a value whose schema is named.
+/// A key or value with the identifier of its schema.
 pub struct Framed<'a> {
     pub schema: SchemaRef,
-    /// What follows the id.
+    /// The bytes that follow the ID.
     rest: &'a [u8],
     /// The payload, if the id was in a header.
     bare: Option<&'a [u8]>,
 }
 
 impl<'a> Framed<'a> {
-    /// The headers that name the schema of a key and of a value. The last of a name counts.
+    /// The headers that identify the schema of a key and of a value. If a header is repeated, the last one wins.
     pub const HEADERS: [&'static str; 2] = ["__key_schema_id", "__value_schema_id"];
 
-    /// Reads the id from `header`, or else from the front of `data`.
+    /// Reads the ID from `header`, or else from the start of `data`.
     pub fn parse(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, SchemaError> {
         let named = match header.unwrap_or(data) {
             [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaRef::Id(i32::from_be_bytes(*id)), rest)),
@@ -56,7 +56,8 @@ impl<'a> Framed<'a> {
 }
 
 impl SchemaRef {
-    /// The bytes that go before a payload, or into a header. `indexes` name a Protobuf message; none is the first.
+    /// The bytes that precede a payload, or go into a header. `indexes` select a Protobuf message; an empty list
+    /// selects the first.
     pub fn prefix(self, schema_type: SchemaType, indexes: &[i32]) -> Vec<u8> {
         let mut prefix = match self {
             SchemaRef::Id(id) => [&[0][..], &id.to_be_bytes()].concat(),

@@ -9,7 +9,7 @@ use crate::json_schema::{JsonCodec, JsonSchema};
 use crate::protobuf::{ProtobufCodec, ProtobufSchema};
 use crate::terms::{ComparisonPolicy, Incompatibility, JsonStyle, Referenced, SchemaError, SchemaType, Strictness};
 
-/// A schema with all that it refers to. Cheap to clone.
+/// A parsed schema with everything that it references. Cheap to clone.
 #[derive(Clone)]
 pub struct ParsedSchema(AnySchema);
 
@@ -29,7 +29,7 @@ enum AnyCodec {
     Protobuf(ProtobufCodec),
 }
 
-/// The same expression for each format.
+/// Evaluates the same expression for whichever format the value has.
 macro_rules! each {
     ($kind:ident, $value:expr, $name:ident => $body:expr) => {
         match $value {
@@ -41,7 +41,8 @@ macro_rules! each {
 }
 
 impl ParsedSchema {
-    /// Parses a text, which may begin with a byte order mark. Protobuf may also be a descriptor in base64.
+    /// Parses a schema, which may begin with a byte order mark. A Protobuf schema may also be a base64-encoded
+    /// descriptor.
     pub fn parse(
         schema_type: SchemaType,
         text: &str,
@@ -59,22 +60,24 @@ impl ParsedSchema {
         }))
     }
 
-    /// The text that the registry stores, normalised or not.
+    /// Prints the text that the registry stores, optionally normalized.
     pub fn print(&self, normalize: bool, budget: &mut WorkBudget) -> Result<String, SchemaError> {
         each!(AnySchema, &self.0, schema => schema.print(normalize, budget))
     }
 
-    /// The text for the parameter `format`; `None` if this type of schema does not know that one.
+    /// Prints the schema as the `format` query parameter requests; `None` if this schema type does not support that
+    /// format.
     pub fn formatted(&self, format: &str, budget: &mut WorkBudget) -> Result<Option<String>, SchemaError> {
         each!(AnySchema, &self.0, schema => schema.formatted(format, budget))
     }
 
-    /// A text that is equal for two schemas of one type if a look-up takes them for the same, however they are spelt.
+    /// A string that is equal for two schemas of one type if a lookup treats them as the same, however they are
+    /// written.
     pub fn identity(&self, budget: &mut WorkBudget) -> Result<String, SchemaError> {
         each!(AnySchema, &self.0, schema => schema.identity(budget))
     }
 
-    /// Why this schema cannot read what `writer` wrote; nothing if it can.
+    /// Lists the reasons why this schema cannot read data written with `writer`. The list is empty if it can.
     pub fn reads(
         &self,
         writer: &ParsedSchema,
@@ -89,8 +92,8 @@ impl ParsedSchema {
         }
     }
 
-    /// The name that RecordNameStrategy takes: Avro's full name, the title of a JSON Schema, or the full name of the
-    /// Protobuf message at `indexes`, where none stands for the first. It needs no large stack.
+    /// The name that RecordNameStrategy uses: Avro's full name, the title of a JSON Schema, or the full name of the
+    /// Protobuf message at `indexes`, where an empty list selects the first. Does not need a large stack.
     pub fn record_name(&self, indexes: &[i32]) -> Option<String> {
         each!(AnySchema, &self.0, schema => schema.record_name(indexes))
     }
@@ -100,7 +103,8 @@ impl ParsedSchema {
         if let AnySchema::Protobuf(schema) = &self.0 { schema.message_types() } else { Vec::new() }
     }
 
-    /// The indexes of the Protobuf message whose full name is `name`, or is the only one to end with it.
+    /// The indexes of the Protobuf message whose full name is `name`, or else of the only message whose full name ends
+    /// with it.
     pub fn message_named(&self, name: &str) -> Result<Vec<i32>, SchemaError> {
         let all = self.message_types();
         let suffix = format!(".{name}");
@@ -114,9 +118,9 @@ impl ParsedSchema {
         })
     }
 
-    /// Returns the string that `text` stands for if it is typed without quotes and does not fit as JSON. What begins
-    /// like an object or an array is a mistake instead, and so are a quoted string and JSON that does not select a
-    /// branch of a union.
+    /// Interprets `text` as a string typed without quotes, for input that does not match the schema as JSON. Returns
+    /// `None` for input that is treated as a mistake instead: text that begins like an object or an array, a quoted
+    /// string, and JSON that does not select a branch of a union.
     pub fn unquoted_string(&self, text: &str) -> Option<Json> {
         let is_union = matches!(&self.0, AnySchema::Avro(schema) if schema.is_union());
         let is_mistake = text.trim_start().starts_with(['{', '['])
@@ -124,12 +128,12 @@ impl ParsedSchema {
         (!is_mistake).then(|| Json::String(text.to_owned()))
     }
 
-    /// True if the outermost record, object or first message has this field: for `validateFields`.
+    /// True if the top-level record or object, or any top-level message, has this field. Used for `validateFields`.
     pub fn has_field(&self, name: &str) -> bool {
         each!(AnySchema, &self.0, schema => schema.has_field(name))
     }
 
-    /// The codec of this schema's records. A schema that can be registered may still be unfit for records.
+    /// Builds the codec for this schema's records. A schema that can be registered may still be unusable for records.
     pub fn codec(&self, budget: &mut WorkBudget) -> Result<RecordCodec, SchemaError> {
         Ok(RecordCodec(match &self.0 {
             AnySchema::Avro(schema) => AnyCodec::Avro(AvroCodec::new(schema, budget)?),
@@ -140,12 +144,13 @@ impl ParsedSchema {
 }
 
 impl RecordCodec {
-    /// Appends the payload for `value`, without id and message indexes. Protobuf takes the file's first message.
+    /// Appends the payload for `value`, without the schema ID and message indexes. For Protobuf, it uses the file's
+    /// first message.
     pub fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
         self.encode_as(JsonStyle::Exact, value, &[], out, budget)
     }
 
-    /// As [`RecordCodec::encode`], in either style and for any Protobuf message. After an error, `out` is unchanged.
+    /// Like [`RecordCodec::encode`], but for either style and any Protobuf message. On error, `out` is left unchanged.
     pub fn encode_as(
         &self,
         style: JsonStyle,
@@ -161,7 +166,7 @@ impl RecordCodec {
         }
     }
 
-    /// Appends the JSON text of a payload. `indexes` name the Protobuf message; none stands for the first.
+    /// Appends the JSON text of a payload. `indexes` select the Protobuf message; an empty list selects the first.
     pub fn decode(
         &self,
         payload: &[u8],
@@ -172,7 +177,7 @@ impl RecordCodec {
         self.decode_as(JsonStyle::Exact, payload, indexes, out, budget)
     }
 
-    /// As [`RecordCodec::decode`], in either style.
+    /// Like [`RecordCodec::decode`], but for either style.
     pub fn decode_as(
         &self,
         style: JsonStyle,
@@ -193,7 +198,7 @@ impl RecordCodec {
         if let AnyCodec::Protobuf(codec) = &self.0 { codec.check_fields(payload, indexes, budget) } else { Ok(()) }
     }
 
-    /// Appends an example of a record in readable JSON, whose dates and times are `now_s` seconds after the epoch.
+    /// Appends an example record in readable JSON, whose dates and times are `now_s` seconds after the epoch.
     pub fn example(
         &self,
         indexes: &[i32],

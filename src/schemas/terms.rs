@@ -1,8 +1,8 @@
-//! What the three formats take and give.
+//! The input and output types shared by the three schema formats.
 
 use std::fmt;
 
-/// The years 1 to 9999, in seconds since 1970: the times that have a text.
+/// The years 1 to 9999, in seconds since 1970: the range of timestamps that have a text form.
 pub(crate) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 
 /// The format of a schema.
@@ -32,8 +32,8 @@ impl SchemaType {
     }
 }
 
-/// A schema that another one refers to, directly or not. In a list of them each name occurs once, and a schema comes
-/// after those that it refers to, unless they form a cycle.
+/// A schema that another one references, directly or indirectly. In a list of these, each name occurs once, and a
+/// schema comes after those that it references, unless they form a cycle.
 #[derive(Clone, Copy, Debug)]
 pub struct Referenced<'a> {
     /// Avro's full name of a type, Protobuf's import path, or JSON Schema's `$ref`.
@@ -41,26 +41,26 @@ pub struct Referenced<'a> {
     pub text: &'a str,
 }
 
-/// The JSON that stands for a record.
+/// The JSON representation of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JsonStyle {
-    /// That of Confluent's REST proxy and console tools: Avro's JSON encoding, or Protobuf's JSON mapping.
+    /// The format of Confluent's REST proxy and console tools: Avro's JSON encoding, or Protobuf's JSON mapping.
     Exact,
-    /// For people: decimals, dates and times as they are written, unions without their type, and the field names of the
-    /// schema. Input may omit fields that have a default.
+    /// A human-readable format: decimals, dates and times in their usual notation, union values without their type, and
+    /// the schema's field names. Input may omit fields that have a default.
     Readable,
 }
 
-/// How closely a schema is checked.
+/// How strictly a schema is validated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Strictness {
     /// A schema that is being registered.
     New,
-    /// A schema that some registry has accepted: whatever can be understood is.
+    /// A schema that some registry has already accepted. Anything that can be understood is accepted.
     Stored,
 }
 
-/// `compatibilityPolicy`; only JSON Schema knows the difference.
+/// The `compatibilityPolicy` setting. It affects only JSON Schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum ComparisonPolicy {
     #[default]
@@ -73,20 +73,20 @@ pub enum ComparisonPolicy {
 pub struct Incompatibility {
     /// Confluent's `errorType`, such as `TYPE_MISMATCH`.
     pub error_type: &'static str,
-    /// A sentence with the path. It has [`Incompatibility::READER`] and [`Incompatibility::WRITER`] where "new" or
-    /// "old" belongs, because only the caller knows the direction.
+    /// A sentence that includes the path. It contains the placeholders [`Incompatibility::READER`] and
+    /// [`Incompatibility::WRITER`] instead of "new" or "old", because only the caller knows the direction.
     pub description: String,
     /// Avro's `additionalInfo`.
     pub additional: Option<String>,
 }
 
 impl Incompatibility {
-    /// Most findings of one comparison.
+    /// The maximum number of incompatibilities reported for one comparison.
     pub const COUNT_MAX: usize = 100;
     pub const READER: &str = "\u{1}r";
     pub const WRITER: &str = "\u{1}w";
 
-    /// The entry of `messages`.
+    /// Formats this incompatibility as an entry of `messages`.
     pub fn message(&self, is_reader_new: bool) -> String {
         let (reader, writer) = if is_reader_new { ("new", "old") } else { ("old", "new") };
         let description = self.description.replace(Self::READER, reader).replace(Self::WRITER, writer);
@@ -98,7 +98,7 @@ impl Incompatibility {
     }
 }
 
-/// Why a schema or a record is refused: a sentence that names the place and the cause.
+/// Why a schema or a record is rejected: a sentence that gives the location and the cause.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SchemaError(pub String);
 

@@ -137,8 +137,9 @@ pub(super) fn token_rules(
 }
 
 fn strimzi_token_rules(settings: &BrokerSettings, options: &StrimziOptions<'_>) -> Result<TokenRules, String> {
+    let (url, access, refresh) = options.keys()?;
     Ok(TokenRules {
-        keys: Some(TokenKeys::with(options.keys()?, Some(options.rules()?))),
+        keys: Some(TokenKeys::with(url, access, refresh, Some(options.rules()?))),
         subject_claim: "sub".into(),
         groups_claim: groups_claim(settings)?,
         scope_claim: "scope".into(),

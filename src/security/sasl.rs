@@ -194,7 +194,8 @@ mod tests {
             let mut exchange = SaslExchange::new(mechanism, input(is_signed));
             let credential = |user: &ScramUser| {
                 let keys = Secret(vec![7; 32]);
-                let (stored_key, server_key) = (keys.clone(), keys);
+                let stored_key = keys.clone();
+                let server_key = keys;
                 (user.name == "u").then(|| ScramCredential { salt: vec![1], stored_key, server_key, iterations: 4096 })
             };
             for message in &messages {

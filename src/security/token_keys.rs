@@ -80,11 +80,13 @@ impl TokenKeys {
 
     /// Creates an empty key set, to be fetched from `url` with `access` at the `refresh` interval.
     pub fn at(url: String, access: WebAccess, refresh: Duration) -> Arc<TokenKeys> {
-        TokenKeys::with((url, access, refresh), None)
+        TokenKeys::with(url, access, refresh, None)
     }
 
     pub(crate) fn with(
-        (url, access, refresh): (String, WebAccess, Duration),
+        url: String,
+        access: WebAccess,
+        refresh: Duration,
         strimzi: Option<StrimziRules>,
     ) -> Arc<TokenKeys> {
         let keys = ArcSwap::default();

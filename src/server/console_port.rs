@@ -27,7 +27,8 @@ impl ConsolePort {
     /// Binds the console's port, if it is enabled. The error is a sentence for the operator.
     pub(super) async fn bind(
         services: &Arc<Services>,
-        (cluster_id, registry): (&str, Box<dyn Fn() -> SchemaRegistry + Send + Sync>),
+        cluster_id: &str,
+        registry: Box<dyn Fn() -> SchemaRegistry + Send + Sync>,
         takes_default: bool,
     ) -> Result<Option<ConsolePort>, String> {
         let config = services.config.load_full();

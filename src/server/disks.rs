@@ -129,7 +129,8 @@ impl Disks {
         let opened = || opening.recv().map_err(|_| "the thread that opens the metadata store failed".to_owned())?;
         // Records without metadata are treated as data loss, so a new node creates its metadata store first.
         let early = if is_new_home { Some(opened()?) } else { None };
-        let directories = open_records(env, identified, (&options, new.has_peers), ring.as_ref(), &mut lost)?;
+        let open_options = OpenRecordsOptions { options: &options, has_peers: new.has_peers, ring: ring.as_ref() };
+        let directories = open_records(env, identified, open_options, &mut lost)?;
         lost.sort_by_key(|lost| lost.index);
         // The metadata is encrypted only at this point, when the directories already lock out older versions of Ottla.
         let metadata = early.map_or_else(opened, Ok).and_then(|store| {
@@ -155,14 +156,21 @@ fn take_ring(settings: &BrokerSettings, locked: &[(usize, LockedDir)], home: &Pa
     keys.take_ring(&paths, home).map_err(|why| format!("{why}. Nothing was changed."))
 }
 
+/// How the records of the data directories are opened.
+struct OpenRecordsOptions<'a> {
+    options: &'a DirOptions,
+    has_peers: bool,
+    ring: Option<&'a KeyRing>,
+}
+
 /// Opens the records of each directory. One that fails is added to the `lost` ones, unless none is left.
 fn open_records(
     env: &Env,
     identified: Vec<(usize, LockedDir)>,
-    (options, has_peers): (&DirOptions, bool),
-    ring: Option<&KeyRing>,
+    open_options: OpenRecordsOptions<'_>,
     lost: &mut Vec<LostDir>,
 ) -> Result<Vec<Arc<DataDir>>, NotTaken> {
+    let OpenRecordsOptions { options, has_peers, ring } = open_options;
     let mut directories = Vec::new();
     let mut failures = Vec::new();
     for (index, locked) in identified {

@@ -107,6 +107,15 @@ pub struct Start {
     pub announce: bool,
 }
 
+/// The callbacks that follow a broker's startup, and the future that aborts it.
+struct StartHooks<'a> {
+    /// Called before any request is served.
+    seen: &'a (dyn Fn(&Arc<Services>) + Sync),
+    /// Called just before the broker accepts clients.
+    opens: &'a (dyn Fn() + Sync),
+    given_up: BoxFuture<'a, ()>,
+}
+
 /// A running broker.
 pub struct Server {
     env: Env,
@@ -134,17 +143,18 @@ impl Server {
         seen: &(dyn Fn(&Arc<Services>) + Sync),
         given_up: BoxFuture<'_, ()>,
     ) -> Result<Server, String> {
-        Server::start_on_disks((env, start), |store| Arc::new(UnsyncedStore(store)), seen, &|| {}, given_up).await
+        let hooks = StartHooks { seen, opens: &|| {}, given_up };
+        Server::start_on_disks(env, start, |store| Arc::new(UnsyncedStore(store)), hooks).await
     }
 
     /// Boxed, so that the whole broker is compiled in this crate rather than in each crate that starts one.
     fn start_on_disks<'a>(
-        (env, start): (Env, Start),
+        env: Env,
+        start: Start,
         wrap: fn(Arc<dyn MetaStore>) -> Arc<dyn MetaStore>,
-        seen: &'a (dyn Fn(&Arc<Services>) + Sync),
-        opens: &'a (dyn Fn() + Sync),
-        given_up: BoxFuture<'a, ()>,
+        hooks: StartHooks<'a>,
     ) -> BoxFuture<'a, Result<Server, String>> {
+        let StartHooks { seen, opens, given_up } = hooks;
         Box::pin(async move {
             descriptors::raise_limit();
             let config = &start.loaded.config;
@@ -155,7 +165,7 @@ impl Server {
             let disks = Disks { metadata: wrap(disks.metadata), ..disks };
             let started = tokio::select! {
                 biased;
-                started = Box::pin(Server::start_on((env, start), disks, (seen, opens))) => started,
+                started = Box::pin(Server::start_on(env, start, disks, seen, opens)) => started,
                 () = given_up => Err("startup was aborted".into()),
             };
             started.inspect_err(|_| disks::close(&directories))
@@ -172,13 +182,15 @@ impl Server {
     ) -> Result<Server, String> {
         memory::divide(&env, &start.loaded.config, None);
         let disks = disks.open(&env, start.loaded.config.broker())?;
-        Server::start_on((env, start), disks, (seen, || {})).await
+        Server::start_on(env, start, disks, seen, || {}).await
     }
 
     async fn start_on(
-        (env, start): (Env, Start),
+        env: Env,
+        start: Start,
         disks: Disks,
-        (seen, opens): (impl FnOnce(&Arc<Services>), impl FnOnce()),
+        seen: impl FnOnce(&Arc<Services>),
+        opens: impl FnOnce(),
     ) -> Result<Server, String> {
         let began = env.now();
         let config = start.loaded.config.clone();
@@ -194,7 +206,7 @@ impl Server {
         let shared_config = Arc::new(ArcSwap::from_pointee(config));
         let lag_max = Duration::from_millis(shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64);
         let partitions = Partitions::new(ReplicationContext::new(&env, node, lag_max), disks.directories, disks.lost);
-        let parts = (&partitions, quorum_disk, &security.to_controllers);
+        let parts = MetadataParts { partitions: &partitions, disk: quorum_disk, security: &security.to_controllers };
         let metadata = start_metadata(&env, &shared_config, parts, &addresses).await?;
         let is_broker = shared_config.load().has_role("broker");
         let incarnation = is_broker.then(|| metadata.incarnation());
@@ -222,14 +234,13 @@ impl Server {
         let health = health(&services, disks.metadata, &addresses).await?;
         let web = Box::pin(WebServices::bind(&services, registry, &cluster_id, start.announce)).await?;
         let network = serve(&services, listeners, settings.clone());
-        let (collector, metrics_address) = observe(&services, (&network, &web), health, start.announce).await?;
+        let (collector, metrics_address) = observe(&services, &network, &web, health, start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
-        match &lifecycle {
-            Some(lifecycle) => {
-                spawn_vital(&env, "broker state", show_state(lifecycle.states(), collector.clone()));
-                until_leading(lifecycle, &services).await?;
-            }
-            None => collector.state.store(broker_state::RUNNING, Ordering::Relaxed),
+        if let Some(lifecycle) = &lifecycle {
+            spawn_vital(&env, "broker state", show_state(lifecycle.states(), collector.clone()));
+            until_leading(lifecycle, &services).await?;
+        } else {
+            collector.state.store(broker_state::RUNNING, Ordering::Relaxed);
         }
         // No client may authenticate through a static setting that a dynamic setting overrides.
         security::renew(&services).await;
@@ -309,7 +320,8 @@ impl Server {
 
 /// Like [`Server::start`]. `opens` is called just before the broker accepts clients and reports that it is ready.
 pub async fn start_with_notice(env: Env, start: Start, opens: &(dyn Fn() + Sync)) -> Result<Server, String> {
-    Server::start_on_disks((env, start), |store| store, &|_| {}, opens, Box::pin(pending())).await
+    let hooks = StartHooks { seen: &|_| {}, opens, given_up: Box::pin(pending()) };
+    Server::start_on_disks(env, start, |store| store, hooks).await
 }
 
 /// As [`Server::start_throwaway`], for a broker whose data is kept: its metadata is synced.
@@ -319,7 +331,7 @@ pub fn start_durable<'a>(
     seen: &'a (dyn Fn(&Arc<Services>) + Sync),
     given_up: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, Result<Server, String>> {
-    Server::start_on_disks((env, start), |store| store, seen, &|| {}, given_up)
+    Server::start_on_disks(env, start, |store| store, StartHooks { seen, opens: &|| {}, given_up })
 }
 
 /// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high
@@ -498,12 +510,20 @@ fn settings_check(live: &Arc<ArcSwap<Config>>) -> ottla_metadata::SettingsCheck 
     })
 }
 
+/// The components that the metadata quorum is started with.
+struct MetadataParts<'a> {
+    partitions: &'a Partitions,
+    disk: QuorumDisk,
+    security: &'a OutgoingSecurity,
+}
+
 async fn start_metadata(
     env: &Env,
     live: &Arc<ArcSwap<Config>>,
-    (partitions, disk, security): (&Partitions, QuorumDisk, &OutgoingSecurity),
+    parts: MetadataParts<'_>,
     addresses: &[(String, SocketAddr)],
 ) -> Result<Metadata, String> {
+    let MetadataParts { partitions, disk, security } = parts;
     let config = &live.load_full();
     let broker = config.broker();
     let ports: BTreeMap<&str, u16> = addresses.iter().map(|(name, address)| (name.as_str(), address.port())).collect();
@@ -557,7 +577,7 @@ async fn start_metadata(
     };
     let metadata = Metadata::start(env, options).await.map_err(|failure| failure.to_string())?;
     ottla_metadata::configure_policies(&metadata, Arc::clone(config));
-    if let Err(why) = check_data(env, config, (partitions, &metadata), addresses).await {
+    if let Err(why) = check_data(env, config, partitions, &metadata, addresses).await {
         metadata.shutdown().await;
         return Err(why);
     }
@@ -572,7 +592,8 @@ async fn start_metadata(
 async fn check_data(
     env: &Env,
     config: &Config,
-    (partitions, metadata): (&Partitions, &Metadata),
+    partitions: &Partitions,
+    metadata: &Metadata,
     addresses: &[(String, SocketAddr)],
 ) -> Result<(), String> {
     if config.has_role("broker") {
@@ -663,7 +684,8 @@ async fn health(
 /// write a log (`announces`).
 async fn observe(
     services: &Arc<Services>,
-    (network, web): (&Network, &Arc<WebServices>),
+    network: &Network,
+    web: &Arc<WebServices>,
     health: Health,
     announces: bool,
 ) -> Result<(Arc<Collector>, Option<SocketAddr>), String> {

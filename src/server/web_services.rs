@@ -57,7 +57,7 @@ impl WebServices {
         });
         let of_console = Arc::clone(&registry);
         let of_console = Box::new(move || SchemaRegistry::clone(&of_console));
-        let console = ConsolePort::bind(services, (cluster_id, of_console), is_program).await?;
+        let console = ConsolePort::bind(services, cluster_id, of_console, is_program).await?;
         Ok(Arc::new(WebServices { registry, registry_listener, proxy, console }))
     }
 

@@ -307,7 +307,7 @@ impl Pass {
     /// The aborted transactions that end at `from` or later.
     fn aborted_since(&self, from: Offset) -> Result<AbortedRanges, String> {
         let mut aborted = AbortedRanges::default();
-        let read = visit_aborted(&self.engine, self.number, (from, Offset::MAX), &mut |transaction| {
+        let read = visit_aborted(&self.engine, self.number, from..Offset::MAX, &mut |transaction| {
             aborted.add(transaction.producer_id, transaction.first_offset, transaction.last_offset);
             true
         });

@@ -19,6 +19,7 @@ mod rewriting;
 mod stored;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 pub use following::{
@@ -67,6 +68,14 @@ pub struct Incoming {
     /// `segment.ms`: a chunk is closed when its timestamps span this long.
     pub chunk_ms_max: i64,
     pub origin: AppendOrigin,
+}
+
+/// The times that determine which chunk an appended batch joins.
+#[derive(Clone, Copy)]
+struct ChunkTiming {
+    now_ms: WallMillis,
+    /// See [`Incoming::chunk_ms_max`].
+    chunk_ms_max: i64,
 }
 
 /// The result of an append.
@@ -245,7 +254,7 @@ impl PartitionLog {
             true => EndMarker::read(&incoming.batch).map_err(|error| error.code())?,
             false => None,
         };
-        self.write(incoming, (marker, key), high_watermark, done)
+        self.write(incoming, marker, key, high_watermark, done)
     }
 
     /// Appends the marker that ends a producer's transaction, as leader. `high_watermark` is stored with it. `done` is
@@ -271,14 +280,15 @@ impl PartitionLog {
         let batch = marker.batch(now_ms);
         let checked = Checked::as_is(BatchHeader::parse(&batch).expect("a marker is a batch"));
         let incoming = Incoming { batch, checked, now_ms, epoch, chunk_ms_max, origin };
-        self.write(incoming, (Some(marker.end), None), high_watermark, done)
+        self.write(incoming, Some(marker.end), None, high_watermark, done)
     }
 
     /// Assigns the next offset to a batch that passed all checks, and queues the write.
     fn write(
         &mut self,
         incoming: Incoming,
-        (marker, key): (Option<EndMarker>, Option<DataKey>),
+        marker: Option<EndMarker>,
+        key: Option<DataKey>,
         high_watermark: Offset,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<Appended, ErrorCode> {
@@ -293,7 +303,7 @@ impl PartitionLog {
         if self.epochs.assign(epoch, base_offset) {
             self.put_epochs(&mut write);
         }
-        self.put_batch(&header, (stamped, key.as_ref()), (now_ms, chunk_ms_max), &mut write);
+        self.put_batch(&header, stamped, key.as_ref(), ChunkTiming { now_ms, chunk_ms_max }, &mut write);
         self.note_producer(&header, marker, now_ms, &mut write);
         self.put_producer(header.producer_id, &mut write);
         self.state.high_watermark = high_watermark;
@@ -335,19 +345,21 @@ impl PartitionLog {
     fn put_batch(
         &mut self,
         header: &BatchHeader,
-        (batch, key): (Bytes, Option<&DataKey>),
-        (now_ms, chunk_ms_max): (WallMillis, i64),
+        batch: Bytes,
+        key: Option<&DataKey>,
+        timing: ChunkTiming,
         write: &mut Write,
     ) {
+        let ChunkTiming { now_ms, chunk_ms_max } = timing;
         // Records without a timestamp age from their arrival, else they would never expire.
         let timestamp = if header.max_timestamp < 0 { now_ms } else { header.max_timestamp };
         // Chunks stay contiguous even if the leader's compaction left a gap before this batch.
-        let span = (header.base_offset.min(self.state.log_end), header.next_offset());
+        let offsets = header.base_offset.min(self.state.log_end)..header.next_offset();
         let stored = envelope::store(key, self.state.id, &batch);
         if key.is_none() && !envelope::stays_plain(&batch) {
             self.note_plain(write);
         }
-        self.extend_chunk(span, stored.len() as u64, timestamp, chunk_ms_max, write);
+        self.extend_chunk(offsets, stored.len() as u64, timestamp, chunk_ms_max, write);
         self.state.log_end = header.next_offset();
         self.home.reserve.note(stored.len() as u64);
         self.home.tail.push(self.number, header.base_offset, header.next_offset(), batch);
@@ -373,12 +385,13 @@ impl PartitionLog {
 
     fn extend_chunk(
         &mut self,
-        (base, next): (Offset, Offset),
+        offsets: Range<Offset>,
         bytes: u64,
         timestamp: WallMillis,
         span_max: i64,
         write: &mut Write,
     ) {
+        let Range { start: base, end: next } = offsets;
         let span_max = if span_max < 0 && self.closed.len() >= SINGLE_CHUNKS_MAX { 60_000 } else { span_max };
         let open = &mut self.state.open;
         let spans = self.open_since >= 0 && timestamp.saturating_sub(self.open_since) > span_max;
@@ -514,15 +527,15 @@ impl PartitionLog {
         // Range tombstones must not nest: RocksDB needs n²/2 entries for n that do.
         if end > first {
             write.delete_range(Family::Batches, (keys::batch(self.number, first), keys::batch(self.number, end)));
-            self.delete_aborted((first, end), write);
+            self.delete_aborted(first..end, write);
         }
     }
 
-    /// Deletes the rows of the aborted transactions whose markers are in `from..to`, when those batches are deleted.
-    fn delete_aborted(&self, (from, to): (Offset, Offset), write: &mut Write) {
+    /// Deletes the rows of the aborted transactions whose markers are in `offsets`, when those batches are deleted.
+    fn delete_aborted(&self, offsets: Range<Offset>, write: &mut Write) {
         if self.aborted.may_be_stored() {
             let row = |offset| keys::numbered(RowKind::Aborted, self.number, offset);
-            write.delete_range(Family::State, (row(from), row(to)));
+            write.delete_range(Family::State, (row(offsets.start), row(offsets.end)));
         }
     }
 

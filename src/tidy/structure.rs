@@ -9,6 +9,8 @@ use crate::sources::{SourceFiles, sources};
 const FUNCTION_LINES_MAX: usize = 70;
 /// Without imports, comments and tests.
 const HANDLER_LINES_MAX: usize = 150;
+/// These remain because the signature is exported, or because callers hold the tuple as one value. Add none.
+const TUPLE_PARAMETERS_MAX: usize = 50;
 
 fn long_functions(files: &SourceFiles) -> Vec<String> {
     let mut wrong = Vec::new();
@@ -81,6 +83,20 @@ fn after_tuple(text: &str) -> Option<&str> {
         }
     }
     None
+}
+
+/// The parameters that are written as a tuple pattern, such as `(a, b): (A, B)`.
+fn tuple_parameters(files: &SourceFiles) -> usize {
+    let signatures = files.values().flat_map(|code| code.split("fn ").skip(1));
+    signatures.map(|rest| rest.split(['{', ';']).next().unwrap_or_default().matches("): (").count()).sum()
+}
+
+#[test]
+fn values_that_travel_together_get_a_struct() {
+    let count = tuple_parameters(&production(&sources()));
+    assert!(count <= TUPLE_PARAMETERS_MAX, "{count} tuple parameters: pass separate parameters, or a named struct");
+    let code = "fn f(a: (u8, u8), (b, c): (u8, u8)) {\n    let (d, e): (u8, u8) = a;\n}";
+    assert_eq!(tuple_parameters(&example(&[("src/a.rs", code)])), 1);
 }
 
 #[test]

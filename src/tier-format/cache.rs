@@ -59,7 +59,7 @@ pub struct TierBatches {
     /// The aborted transactions among them.
     pub aborted: Vec<AbortedRange>,
     /// All jobs up to and including this one have been applied to every batch.
-    pub order: u32,
+    pub job: u32,
 }
 
 /// The outcome of a read.
@@ -132,7 +132,7 @@ impl RunCache {
 
     pub fn read(self: &Arc<Self>, reading: &TierReading<'_>) -> TierRead {
         let mut visit = CacheVisit { cache: self, parts: &mut self.parts.lock(), reading, now: self.env.now() };
-        let mut found = TierBatches { order: u32::MAX, ..TierBatches::default() };
+        let mut found = TierBatches { job: u32::MAX, ..TierBatches::default() };
         let mut next = reading.from;
         let mut bytes = 0;
         let mut streak = 0;
@@ -159,7 +159,7 @@ impl RunCache {
             }
             let overlaps = |it: &&AbortedRange| from < next && it.first_offset < next && it.last_offset >= from;
             found.aborted.extend(head.aborted.iter().filter(overlaps));
-            found.order = found.order.min(run.order);
+            found.job = found.job.min(run.order);
             if !is_full {
                 next = head.blocks[index].to;
                 visit.parts.spend((run.pack, run.position, Some(index)));

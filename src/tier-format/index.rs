@@ -44,7 +44,7 @@ pub struct IndexedLog {
 /// A committed pack, as [`ottla_image::tier::Pack`] describes one in the image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IndexedPack {
-    pub order: u32,
+    pub job: u32,
     pub topics: u64,
     pub bytes: u32,
     pub garbage_since_ms: Option<WallMillis>,
@@ -71,7 +71,7 @@ impl IndexContents {
         let mut listed = FieldWriter::new();
         listed.list(self.packs.iter(), |out, (id, pack)| {
             out.uuid(*id);
-            out.u32(pack.order);
+            out.u32(pack.job);
             out.u64(pack.topics);
             out.u32(pack.bytes);
             out.optional(pack.garbage_since_ms, FieldWriter::i64);
@@ -162,7 +162,7 @@ pub(crate) fn decode_packs(
         let job = fields.u32()?;
         let topics = fields.u64()?;
         let bytes = fields.u32()?;
-        Ok((id, IndexedPack { order: job, topics, bytes, garbage_since_ms: fields.optional(FieldReader::i64)? }))
+        Ok((id, IndexedPack { job, topics, bytes, garbage_since_ms: fields.optional(FieldReader::i64)? }))
     })?;
     Ok(packs.into_iter().collect())
 }

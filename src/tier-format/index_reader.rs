@@ -119,9 +119,11 @@ impl IndexReader {
     /// and only if `takes_errors` is set.
     pub fn locate_now(
         self: &Arc<Self>,
-        (indexes, meters): (&TierIndexes, &Arc<TierMeters>),
+        indexes: &TierIndexes,
+        meters: &Arc<TierMeters>,
         query: RunQuery,
-        (wake, takes_errors): (&Wake, bool),
+        wake: &Wake,
+        takes_errors: bool,
     ) -> Result<Arc<Vec<Run>>, TierRead> {
         let cache = &mut *self.cache.lock();
         let now = self.env.now();

@@ -60,7 +60,7 @@ pub struct RunPlan {
     pub id: TopicIdPartition,
     pub from: Offset,
     /// All jobs up to and including this one have been applied to the batches.
-    pub order: u32,
+    pub job: u32,
     pub key: Option<DataKey>,
     /// The timestamp of a run whose records have no timestamps, from which its age is measured.
     pub now_ms: WallMillis,
@@ -233,7 +233,7 @@ impl RunWriter {
 
 fn empty_run(plan: &RunPlan, from: Offset) -> Run {
     let key = plan.key.as_ref().map_or(0, DataKey::id);
-    Run { pack: plan.pack, from, to: from, key, order: plan.order, ..Run::default() }
+    Run { pack: plan.pack, from, to: from, key, order: plan.job, ..Run::default() }
 }
 
 fn associated(id: TopicIdPartition, run: &Run, index: u32) -> Vec<u8> {

@@ -33,7 +33,7 @@ fn batch(offset: Offset, epoch: LeaderEpoch, value: &[u8]) -> Bytes {
 }
 
 async fn upload(packs: &Packs, batches: &[Bytes], key: Option<DataKey>) -> Vec<Run> {
-    let mut writer = RunWriter::new(RunPlan { pack: KafkaUuid(9), id: ID, from: 0, order: 0, key, now_ms: 0 });
+    let mut writer = RunWriter::new(RunPlan { pack: KafkaUuid(9), id: ID, from: 0, job: 0, key, now_ms: 0 });
     writer.push(batches.to_vec(), &[ABORTED]).unwrap();
     let mut pack = PackWriter::new(KafkaUuid(9));
     let runs = pack.add(writer.finish());
@@ -65,7 +65,7 @@ async fn a_run_has_one_epoch_and_reads_back_with_its_aborted_transactions() {
 #[test]
 fn runs_keep_their_limits() {
     let ends = |limits| {
-        let plan = RunPlan { pack: KafkaUuid(9), id: ID, from: 0, order: 0, key: None, now_ms: 0 };
+        let plan = RunPlan { pack: KafkaUuid(9), id: ID, from: 0, job: 0, key: None, now_ms: 0 };
         let mut writer = RunWriter::new(plan).within(limits);
         writer.push((0..7).map(|offset| batch(offset, 0, b"a")).collect(), &[]).unwrap();
         PackWriter::new(KafkaUuid(9)).add(writer.finish()).iter().map(|run| run.to).collect::<Vec<_>>()

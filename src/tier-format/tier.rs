@@ -47,8 +47,8 @@ impl Tier {
     /// Like `read`, but for an offset in the log's span, whose runs are listed in `indexes`.
     pub fn read_indexed(&self, indexes: &TierIndexes, reading: &TierReading<'_>) -> TierRead {
         let query = RunQuery::at(reading.id, reading.from);
-        let waiting = (&reading.wake, reading.bytes_max > 0);
-        match self.indexes.locate_now((indexes, &self.meters), query, waiting) {
+        let takes_errors = reading.bytes_max > 0;
+        match self.indexes.locate_now(indexes, &self.meters, query, &reading.wake, takes_errors) {
             Ok(runs) => {
                 let log = &RemoteLog { runs, ..reading.log.clone() };
                 self.read(&TierReading { log, wake: reading.wake.clone(), ..*reading })

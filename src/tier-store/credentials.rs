@@ -72,7 +72,7 @@ impl<C> CredentialProvider for KeysInFile<C> {
 }
 
 impl GoogleInstance {
-    async fn ask(&self) -> Result<(Arc<GcpCredential>, Instant), String> {
+    async fn request_token(&self) -> Result<(Arc<GcpCredential>, Instant), String> {
         let url = format!("{}/computeMetadata/v1/instance/service-accounts/default/token", self.address);
         let request = Request::get(url).header("Metadata-Flavor", "Google").body(HttpRequestBody::empty());
         let response = self.connections.call(request.map_err(|why| why.to_string())?).await;
@@ -97,7 +97,7 @@ impl CredentialProvider for GoogleInstance {
             return Ok(token);
         }
         let named = |why| no_credentials(format!("cannot get credentials from the metadata service: {why}"));
-        let (token, until) = self.ask().await.map_err(named)?;
+        let (token, until) = self.request_token().await.map_err(named)?;
         *self.token.lock() = Some((Arc::clone(&token), until));
         Ok(token)
     }

@@ -69,7 +69,8 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         let config = parts.config.load_full();
         let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
         let jobs = with_archived(&newer.orders, &archived);
-        submit(parts, catalog::records((&own, newer), &jobs, &config, extends, parts.partitions.node())).await?;
+        let images = catalog::CatalogImages { own: &own, newer };
+        submit(parts, catalog::records(images, &jobs, &config, extends, parts.partitions.node())).await?;
     }
     let own = parts.metadata.image();
     let mut stored = BTreeMap::new();

@@ -50,7 +50,7 @@ impl<'a> IndexEdit<'a> {
         let indexes = indexes_of(manifest);
         let logs = std::mem::take(&mut contents.logs);
         let before = indexes.summary(number).copied();
-        contents.packs.values_mut().for_each(|pack| pack.order = pack.order.max(before.map_or(0, |it| it.order)));
+        contents.packs.values_mut().for_each(|pack| pack.job = pack.job.max(before.map_or(0, |it| it.order)));
         let commit = IndexCommit { number, before, ..IndexCommit::default() };
         let mut edit =
             IndexEdit { manifest, contents, commit, changes: BTreeMap::new(), is_changed: false, has_searched: false };
@@ -91,7 +91,7 @@ impl<'a> IndexEdit<'a> {
             let topics = pack.topics;
             let bytes = pack.bytes;
             let garbage_since_ms = garbage.get(&id).copied();
-            self.contents.packs.insert(id, IndexedPack { order: job, topics, bytes, garbage_since_ms });
+            self.contents.packs.insert(id, IndexedPack { job, topics, bytes, garbage_since_ms });
             self.commit.taken.push(id);
         }
         self.is_changed = true;
@@ -118,7 +118,7 @@ impl<'a> IndexEdit<'a> {
 
     /// Records that a pack holds nothing that any job up to and including `job` removes.
     pub fn note_searched(&mut self, id: PackId, job: u32) {
-        self.contents.packs.entry(id).and_modify(|pack| pack.order = job);
+        self.contents.packs.entry(id).and_modify(|pack| pack.job = job);
         self.has_searched = true;
     }
 
@@ -135,7 +135,7 @@ impl<'a> IndexEdit<'a> {
     /// Replaces runs with those of a new pack, matching them by end offset.
     pub fn replace(&mut self, runs: &[(TopicIdPartition, Run)]) {
         let Some((_, first)) = runs.first() else { return };
-        let mut pack = IndexedPack { order: first.order, topics: 0, bytes: 0, garbage_since_ms: None };
+        let mut pack = IndexedPack { job: first.order, topics: 0, bytes: 0, garbage_since_ms: None };
         for (id, run) in runs {
             (pack.topics, pack.bytes) = (pack.topics | topic_bit(id.topic), pack.bytes + run.length);
             let Some(log) = self.contents.logs.get_mut(id) else { continue };
@@ -158,7 +158,7 @@ impl<'a> IndexEdit<'a> {
         let number = self.commit.number;
         let mut exhausted = Vec::new();
         let dead = self.contents.packs.extract_if(.., |id, _| !live.contains_key(id));
-        self.commit.dead = dead.map(|(id, pack)| (id, pack.order, pack.topics, pack.bytes)).collect();
+        self.commit.dead = dead.map(|(id, pack)| (id, pack.job, pack.topics, pack.bytes)).collect();
         for (id, span) in indexes_of(self.manifest).spans().filter(|(_, span)| span.first.index == number) {
             let log = self.contents.logs.get(&id);
             match log.and_then(|log| log.runs.first()).map(|run| FirstRun::of(number, run)) {
@@ -169,7 +169,7 @@ impl<'a> IndexEdit<'a> {
         }
         exhausted.iter().for_each(|(id, _)| _ = self.change_of(*id));
         let after = self.summary(&live);
-        let jobs = self.contents.packs.values().map(|pack| pack.order);
+        let jobs = self.contents.packs.values().map(|pack| pack.job);
         // The summary stores only the lowest job id.
         let has_new_jobs = self.has_searched && jobs.clone().min() != jobs.max();
         let is_changed = self.is_changed || !self.commit.dead.is_empty() || has_new_jobs;
@@ -189,7 +189,7 @@ impl<'a> IndexEdit<'a> {
             live_bytes: live.values().copied().map(u64::from).sum(),
             topics: packs.values().fold(0, |bits, pack| bits | pack.topics),
             plain_topics: plain.fold(0, |bits, (id, _)| bits | topic_bit(id.topic)),
-            order: packs.values().map(|pack| pack.order).min()?,
+            order: packs.values().map(|pack| pack.job).min()?,
             garbage_since_ms: packs.values().filter_map(|pack| pack.garbage_since_ms).min(),
             removals: 0,
         })

@@ -1,5 +1,5 @@
 //! Moves the oldest runs from the image into indexes. Indexed runs get the same maintenance as those in the image:
-//! retention, space reclamation, encryption and erasure (decision 36).
+//! retention, space reclamation, encryption and erasure (decision 29).
 //!
 //! Invariants: an index is read only if the image shows that work is due in it. Each visit to an index results in one
 //! commit.
@@ -122,7 +122,7 @@ impl Indexer {
             let commit = ottla_metadata::IndexCommit { number, before: Some(summary), after, ..Default::default() };
             return parts.change_manifest(ManifestChange::Index(Box::new(commit))).await.map(|()| true);
         }
-        let outcome = self.visit(parts, rewriter, (number, summary)).await;
+        let outcome = self.visit(parts, rewriter, number, summary).await;
         self.visited.insert(number, (parts.env.now(), outcome != Ok(true)));
         outcome
     }
@@ -175,7 +175,8 @@ impl Indexer {
         &mut self,
         parts: &TierParts,
         rewriter: &mut Rewriter,
-        (number, summary): (u32, IndexSummary),
+        number: u32,
+        summary: IndexSummary,
     ) -> Result<bool, TierError> {
         let contents = self.read(parts, number, &summary).await?;
         apply_retention(parts, number, &contents).await?;
@@ -200,7 +201,8 @@ impl Indexer {
             self.encrypted.extend(digest(&encrypted, &summary).map(|digest| (number, digest)));
         }
         moved.extend(plain);
-        let rewritten = rewrite(parts, &image, rewriter, (&mut edit, &moved), &mut tally).await;
+        let rewritten =
+            rewrite(parts, &image, rewriter, &moved, VisitChanges { edit: &mut edit, tally: &mut tally }).await;
         let edited = edit.finish(parts.env.wall_ms());
         let is_changed =
             edited.commit.after != edited.commit.before || edited.contents.is_some() || !edited.commit.spans.is_empty();
@@ -323,12 +325,12 @@ async fn search_packs(
     let scale = 1 + edit.contents.logs.values().map(|log| log.runs.len()).sum::<usize>() / RUNS_PER_SEARCH;
     let deadline = parts.env.now() + SEARCH_TIME_MAX * scale as u32;
     let live = edit.note_garbage(parts.env.wall_ms());
-    let waiting = edit.contents.packs.iter().filter(|(id, pack)| search.waits_for(pack.order) && live.contains_key(id));
+    let waiting = edit.contents.packs.iter().filter(|(id, pack)| search.waits_for(pack.job) && live.contains_key(id));
     let (mut suspects, clean): (Vec<_>, Vec<_>) = waiting
         .map(|(id, pack)| (*id, *pack))
-        .partition(|(_, pack)| search.concerns(pack.order, pack.topics, pack.garbage_since_ms.is_some()));
+        .partition(|(_, pack)| search.concerns(pack.job, pack.topics, pack.garbage_since_ms.is_some()));
     clean.iter().for_each(|(id, _)| edit.note_searched(*id, search.latest));
-    suspects.sort_by_key(|(_, pack)| pack.order);
+    suspects.sort_by_key(|(_, pack)| pack.job);
     // A match that this visit does not rewrite would be searched, and counted, again.
     let mut matched_bytes = 0;
     let bytes_max = MATCHES_MAX * PACK_BYTES;
@@ -337,7 +339,7 @@ async fn search_packs(
         if outcome.is_err() || is_full(matches.len(), matched_bytes) || parts.env.now() >= deadline {
             break;
         }
-        let searches: Vec<_> = some.iter().map(|(id, it)| search.has_match(parts, *id, (it.order, it.bytes))).collect();
+        let searches: Vec<_> = some.iter().map(|(id, it)| search.has_match(parts, *id, it.job, it.bytes)).collect();
         for ((id, pack), found) in some.iter().zip(join_all(searches).await) {
             match found {
                 Ok(false) => edit.note_searched(*id, search.latest),
@@ -345,7 +347,7 @@ async fn search_packs(
                 Ok(true) => {
                     matches.push(*id);
                     matched_bytes += pack.bytes as usize;
-                    tally.add_pack(&search, pack.order, pack.topics);
+                    tally.add_pack(&search, pack.job, pack.topics);
                 }
                 Err(why) => outcome = Err(why),
             }
@@ -354,13 +356,19 @@ async fn search_packs(
     (matches, outcome)
 }
 
+/// What a visit has changed so far: the index, and the counts of the jobs.
+struct VisitChanges<'a, 'm> {
+    edit: &'a mut IndexEdit<'m>,
+    tally: &'a mut JobTally,
+}
+
 /// Moves the live runs of the first `packs` into new ones. After a failure, `edit` has those that were moved.
 async fn rewrite(
     parts: &TierParts,
     image: &ClusterImage,
     rewriter: &mut Rewriter,
-    (edit, packs): (&mut IndexEdit<'_>, &[PackId]),
-    tally: &mut JobTally,
+    packs: &[PackId],
+    VisitChanges { edit, tally }: VisitChanges<'_, '_>,
 ) -> Result<(), TierError> {
     // A pack that stays uncommitted for too long is abandoned.
     let deadline = parts.env.now() + SEARCH_TIME_MAX.max(parts.delete_delay() / 4);

@@ -156,9 +156,9 @@ impl TierMaintainer {
             };
             due.into_iter().for_each(|list| list.push(*id));
         }
-        let order_of = |(id, pack): (PackId, &Pack)| findings.order_of(id, pack);
+        let job_of = |(id, pack): (PackId, &Pack)| findings.job_of(id, pack);
         let of_indexes = indexes_of(&image.tier).summaries().map(|(_, summary)| summary.order);
-        let searched_to = image.tier.packs().map(order_of).chain(of_indexes).min().unwrap_or(u32::MAX);
+        let searched_to = image.tier.packs().map(job_of).chain(of_indexes).min().unwrap_or(u32::MAX);
         let cleared = open.iter().filter(|job| !removes_records(job) || job.id <= searched_to);
         let unreported = cleared.filter(|job| !findings.cleared.contains_key(&job.id));
         plan.cleared = unreported.map(|job| (job.id, keys_retired_by(image, job))).collect();

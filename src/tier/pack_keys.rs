@@ -16,7 +16,7 @@ use ottla_tier_format::TierError;
 #[derive(Default)]
 pub struct PackKeys {
     /// The id of the newest job when `made` was last cleared.
-    order: u32,
+    job: u32,
     /// Keys that this task has put into the bucket, and that the manifest does not have yet.
     made: BTreeMap<TierKey, DataKey>,
     /// The keys that the manifest lists.
@@ -26,13 +26,13 @@ pub struct PackKeys {
 impl PackKeys {
     /// Updates the keys to match the image from which the next packs are built.
     pub async fn follow(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<(), TierError> {
-        if self.order != image.orders.latest() {
-            let mut new = image.orders.iter().rev().take_while(|state| state.order.id > self.order);
+        if self.job != image.orders.latest() {
+            let mut new = image.orders.iter().rev().take_while(|state| state.order.id > self.job);
             let keys = parts.packs().keys();
             if new.any(|state| state.order.kind == JobKind::RotateRoot) && keys.root().is_some() {
                 keys.reload_root().await?;
             }
-            self.order = image.orders.latest();
+            self.job = image.orders.latest();
             self.made.clear();
         }
         self.known = image.tier.keys().map(|(id, key)| (key, id)).collect();

@@ -144,7 +144,7 @@ impl Reclaimer {
                 pack.state == PackState::Committed && is_mine && !findings.condemned.contains(id)
             });
             committed
-                .map(|(id, pack)| (findings.order_of(id, pack), id, *pack))
+                .map(|(id, pack)| (findings.job_of(id, pack), id, *pack))
                 .filter(|it| search.waits_for(it.0))
                 .collect()
         };
@@ -157,7 +157,7 @@ impl Reclaimer {
             if !search.concerns(job, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
                 clean.push((id, search.latest));
             } else if failure.is_none() && matches < MATCHES_MAX && parts.env.now() < deadline {
-                match search.has_match(parts, id, (job, pack.bytes)).await {
+                match search.has_match(parts, id, job, pack.bytes).await {
                     Ok(false) => clean.push((id, search.latest)),
                     Ok(true) => {
                         parts.findings.lock().condemned.insert(id);

@@ -91,13 +91,7 @@ impl Rewriter {
             let pack = pack.id();
             let id = remote.1;
             let job = image.orders.latest();
-            reads.push(copy(
-                parts,
-                image,
-                key.map(|key| RunPlan { pack, id, from, order: job, key, now_ms }),
-                runs,
-                read,
-            ));
+            reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, job, key, now_ms }), runs, read));
         }
         let mut copies = stream::iter(reads).buffered(GROUPS_AT_ONCE);
         let mut rewrites = Vec::new();

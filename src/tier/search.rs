@@ -29,7 +29,7 @@ type SuspectRun = (TopicIdPartition, Run, Erasures);
 /// The open jobs that remove records, as of one image.
 pub struct PackSearch {
     /// The jobs, each with the ids of earlier topics that had the same name as its topic.
-    orders: Vec<(Arc<Job>, Vec<TopicId>)>,
+    jobs: Vec<(Arc<Job>, Vec<TopicId>)>,
     /// The topics whose names are known, deleted or not.
     named: BTreeSet<TopicId>,
     /// The id of the newest job. A pack without a match holds nothing that any job up to this one removes.
@@ -53,13 +53,13 @@ impl PackSearch {
         (!jobs.is_empty()).then(|| {
             let deleted = deleted_names(&image.topics).filter(|(_, name)| *name != UNKNOWN_NAME).map(|(id, _)| id);
             let named = image.topics.iter().map(|topic| topic.id).chain(deleted).collect();
-            PackSearch { orders: jobs, named, latest: image.orders.latest() }
+            PackSearch { jobs, named, latest: image.orders.latest() }
         })
     }
 
     /// True if a job is waiting for a pack or index that is clean up to `job`.
     pub fn waits_for(&self, job: u32) -> bool {
-        self.orders.last().is_some_and(|(newest, _)| job < newest.id)
+        self.jobs.last().is_some_and(|(newest, _)| job < newest.id)
     }
 
     /// False if a pack or index that is clean up to `job`, and holds the topics in `topics`, is known to be clean
@@ -75,12 +75,7 @@ impl PackSearch {
     }
 
     /// True if the pack, whose runs take `bytes`, must be deleted. A pack that cannot be read must be deleted too.
-    pub async fn has_match(
-        &self,
-        parts: &TierParts,
-        pack: PackId,
-        (job, bytes): (u32, u32),
-    ) -> Result<bool, TierError> {
+    pub async fn has_match(&self, parts: &TierParts, pack: PackId, job: u32, bytes: u32) -> Result<bool, TierError> {
         let search = || async { self.search(parts, parts.packs().table_after(pack, bytes).await?, job).await };
         match read_unless_damaged(search).await {
             Err(TierError::Missing(_) | TierError::Unreadable(_)) => Ok(true),
@@ -111,7 +106,7 @@ impl PackSearch {
     }
 
     fn later(&self, job: u32) -> impl Iterator<Item = &(Arc<Job>, Vec<TopicId>)> {
-        self.orders.iter().filter(move |(it, _)| it.id > job)
+        self.jobs.iter().filter(move |(it, _)| it.id > job)
     }
 
     /// What the jobs after `job` remove from a run; `None` if the whole run must be removed because its key is retired.

@@ -64,7 +64,7 @@ pub struct TierFindings {
 
 impl TierFindings {
     /// The newest job for which the pack is known to be clean.
-    pub(crate) fn order_of(&self, id: PackId, pack: &Pack) -> u32 {
+    pub(crate) fn job_of(&self, id: PackId, pack: &Pack) -> u32 {
         self.searched.get(&id).map_or(pack.order, |job| pack.order.max(*job))
     }
 }

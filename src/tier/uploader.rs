@@ -205,10 +205,10 @@ impl Uploader {
                 }
             };
             let from = job.range.from;
-            let order = image.orders.latest();
+            let newest_job = image.orders.latest();
             let now_ms = parts.env.wall_ms();
-            let writer =
-                RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms }).within(job.limits(image));
+            let plan = RunPlan { pack: pack.id(), id, from, job: newest_job, key, now_ms };
+            let writer = RunWriter::new(plan).within(job.limits(image));
             match job.read(parts, image, writer, room(&pack)).await {
                 Ok((writer, is_whole)) => {
                     let runs = pack.add(parts.env.blocking(move || writer.finish()).await);

@@ -87,31 +87,31 @@ pub fn bearer_login(token: &str) -> Secret {
 impl RemoteRegistry {
     /// The ID of the Kafka cluster that the registry belongs to, if the registry reports it.
     pub async fn cluster_id(&self) -> Option<String> {
-        let scope = self.ask("/v1/metadata/id", None).await.ok()?;
+        let scope = self.send("/v1/metadata/id", None).await.ok()?;
         scope["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned)
     }
 
     /// The names of the subjects.
     pub async fn subjects(&self, prefix: Option<&str>, with_deleted: bool) -> Result<Value, RemoteFailure> {
         let prefix = prefix.map(|prefix| format!("&subjectPrefix={}", encoded(prefix))).unwrap_or_default();
-        self.ask(&format!("/subjects?deleted={with_deleted}{prefix}"), None).await
+        self.send(&format!("/subjects?deleted={with_deleted}{prefix}"), None).await
     }
 
     /// The numbers of a subject's versions.
     pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Value, RemoteFailure> {
-        self.ask(&format!("/subjects/{}/versions?deleted={with_deleted}", encoded(subject)), None).await
+        self.send(&format!("/subjects/{}/versions?deleted={with_deleted}", encoded(subject)), None).await
     }
 
     /// One version of a subject; the latest for `None`.
     pub async fn version(&self, subject: &str, version: Option<u32>, deleted: bool) -> Result<Value, RemoteFailure> {
         let version = version.map_or("latest".into(), |number| number.to_string());
-        self.ask(&format!("/subjects/{}/versions/{version}?deleted={deleted}", encoded(subject)), None).await
+        self.send(&format!("/subjects/{}/versions/{version}?deleted={deleted}", encoded(subject)), None).await
     }
 
     /// The schema with this id, in the context of `subject`.
     pub async fn by_id(&self, id: u32, subject: Option<&str>) -> Result<Value, RemoteFailure> {
         let subject = subject.map(|subject| format!("?subject={}", encoded(subject))).unwrap_or_default();
-        self.ask(&format!("/schemas/ids/{id}{subject}"), None).await
+        self.send(&format!("/schemas/ids/{id}{subject}"), None).await
     }
 
     /// As [`RemoteRegistry::by_id`], but the schema may belong to another subject, as with RecordNameStrategy or a
@@ -124,20 +124,20 @@ impl RemoteRegistry {
     }
 
     pub async fn by_guid(&self, guid: &str) -> Result<Value, RemoteFailure> {
-        self.ask(&format!("/schemas/guids/{}", encoded(guid)), None).await
+        self.send(&format!("/schemas/guids/{}", encoded(guid)), None).await
     }
 
     /// The version of a subject that has this schema.
     pub async fn look_up(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
         let path = format!("/subjects/{}?normalize={}", encoded(subject), draft.normalize);
-        self.ask(&path, Some(&self.body(draft).await?)).await
+        self.send(&path, Some(&self.body(draft).await?)).await
     }
 
     /// Registers a new version, unless the subject already has this schema. The response has the schema's `id`, and in
     /// newer registries also its `version`.
     pub async fn register(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
         let path = format!("/subjects/{}/versions?normalize={}", encoded(subject), draft.normalize);
-        self.ask(&path, Some(&self.body(draft).await?)).await
+        self.send(&path, Some(&self.body(draft).await?)).await
     }
 
     /// Adds the schema with this ID to a subject, unless the subject has it.
@@ -146,7 +146,7 @@ impl RemoteRegistry {
         let fields =
             ["schema", "schemaType", "references", "metadata", "ruleSet"].map(|name| (name, found[name].take()));
         let body = Value::from_iter(fields.into_iter().filter(|(_, value)| !value.is_null()));
-        self.ask(&format!("/subjects/{}/versions", encoded(subject)), Some(&body.to_string())).await
+        self.send(&format!("/subjects/{}/versions", encoded(subject)), Some(&body.to_string())).await
     }
 
     /// Checks compatibility against one version, or else against the versions that the subject's compatibility level
@@ -161,11 +161,11 @@ impl RemoteRegistry {
         let query = format!("verbose=true&normalize={}", draft.normalize);
         let path = |version: &str| format!("/compatibility/subjects/{}/versions{version}?{query}", encoded(subject));
         if let Some(version) = against {
-            return self.ask(&path(&format!("/{version}")), Some(&body)).await;
+            return self.send(&path(&format!("/{version}")), Some(&body)).await;
         }
-        let response = match self.ask(&path(""), Some(&body)).await {
+        let response = match self.send(&path(""), Some(&body)).await {
             // Older registries compare with one version only.
-            Err(RemoteFailure { code: 404 | 405, .. }) => self.ask(&path("/latest"), Some(&body)).await,
+            Err(RemoteFailure { code: 404 | 405, .. }) => self.send(&path("/latest"), Some(&body)).await,
             response => response,
         };
         match response {
@@ -198,7 +198,7 @@ impl RemoteRegistry {
 
     /// The effective `compatibilityLevel` of a subject; for `None`, the registry's default.
     pub async fn compatibility(&self, subject: Option<&str>) -> Result<Value, RemoteFailure> {
-        self.ask(&format!("{}?defaultToGlobal=true", config_path(subject)), None).await
+        self.send(&format!("{}?defaultToGlobal=true", config_path(subject)), None).await
     }
 
     /// Sets the compatibility level; for `None`, restores the inherited one.
@@ -231,7 +231,7 @@ impl RemoteRegistry {
         Ok(body.to_string())
     }
 
-    async fn ask(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
+    async fn send(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
         self.send_as(None, path, body).await
     }
 

@@ -130,12 +130,12 @@ impl Caller {
     /// True if the authorizer allows the operation, or there is no authorizer. A denial is recorded in the audit log
     /// and as a refusal.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.ask(Question { operation, resource_type, name, is_explicit: true })
+        self.authorize(Question { operation, resource_type, name, is_explicit: true })
     }
 
     /// Like [`Caller::may`], but for filtering what a response shows. A denial is not written to the audit log.
     pub fn may_see(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.ask(Question { operation, resource_type, name, is_explicit: false })
+        self.authorize(Question { operation, resource_type, name, is_explicit: false })
     }
 
     /// Audits a denial on a topic that the caller did not name. The name is hidden in the caller's own list of
@@ -150,7 +150,7 @@ impl Caller {
         let Some(authorizer) = self.callers.services.authorizer.get() else { return false };
         let is_deny = |acl: &Acl| acl.rule.permission == Permission::Deny;
         // ACLs do not apply to super users.
-        authorizer.matching_acls(&self.requester, request).iter().any(is_deny) && !self.ask(request)
+        authorizer.matching_acls(&self.requester, request).iter().any(is_deny) && !self.authorize(request)
     }
 
     /// A client with this caller's permissions and quotas, shared with the caller's other requests.
@@ -185,7 +185,7 @@ impl Caller {
         in_process_client(&self.callers.services, principal, address, client_id)
     }
 
-    fn ask(&self, request: Question<'_>) -> bool {
+    fn authorize(&self, request: Question<'_>) -> bool {
         self.callers.services.authorize_caller(&self.requester, request)
     }
 }

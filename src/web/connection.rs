@@ -56,7 +56,8 @@ impl WebConnections {
     pub(crate) fn admit(
         &self,
         number: u64,
-        (host, per_host_max): (IpAddr, usize),
+        host: IpAddr,
+        per_host_max: usize,
         now: Instant,
     ) -> Option<Arc<WebConnection>> {
         let mut open = self.open.lock();
@@ -171,12 +172,12 @@ mod tests {
         let open = WebConnections::new(16);
         let began = env.now();
         let host = IpAddr::from([10, 0, 0, 1]);
-        let admit = |number| open.admit(number, (host, 17), began + Duration::from_millis(number)).unwrap();
+        let admit = |number| open.admit(number, host, 17, began + Duration::from_millis(number)).unwrap();
         let busy = admit(0);
         let idle = admit(1);
         let _request = busy.begin_request(began);
         (2..=16).for_each(|number| drop(admit(number)));
-        assert!(open.count() == 16 && open.admit(17, (host, 16), began).is_none());
+        assert!(open.count() == 16 && open.admit(17, host, 16, began).is_none());
         assert_eq!(idle.expired(&env).now_or_never(), Some("too many connections"));
         busy.has_moved.store(true, Ordering::Relaxed);
         assert_eq!(busy.expired(&env).await, "idle for too long");

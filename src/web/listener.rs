@@ -34,7 +34,7 @@ const CONNECTIONS_MAX: usize = 1280;
 
 /// Handles the requests of a port.
 pub trait WebService: Send + Sync + 'static {
-    fn answer(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>>;
+    fn respond(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>>;
 
     /// The content type of errors.
     fn error_type(&self, path: &str) -> &'static str;
@@ -43,7 +43,7 @@ pub trait WebService: Send + Sync + 'static {
 /// Serves pages to browsers. Unlike a service, it also sees visitors who have not logged in, and renders its own
 /// errors.
 pub trait WebSite: Send + Sync + 'static {
-    fn answer(self: Arc<Self>, request: SiteRequest) -> BoxFuture<'static, WebResponse>;
+    fn respond(self: Arc<Self>, request: SiteRequest) -> BoxFuture<'static, WebResponse>;
 
     /// The response to a request that the listener rejects.
     fn refusal(&self, error: &WebError) -> WebResponse;
@@ -69,7 +69,7 @@ pub struct WebListener {
     per_ip_max: Box<dyn Fn(IpAddr) -> usize + Send + Sync>,
     /// One permit for each request in progress.
     slots: FairPool,
-    answers: Mutex<BTreeMap<u16, u64>>,
+    responses: Mutex<BTreeMap<u16, u64>>,
 }
 
 /// The statistics of a port.
@@ -114,7 +114,7 @@ impl WebListener {
             self.names.hosts.extend(url.origin.split_once("://").map(|(_, host)| without_port(host).to_owned()));
             self.names.origin = Some(url.origin.clone());
         }
-        SiteGate::new(&services.env, (&self.logins, &self.callers), settings, self.address.port())
+        SiteGate::new(&services.env, &self.logins, &self.callers, settings, self.address.port())
     }
 
     /// The bound address.
@@ -161,7 +161,7 @@ impl WebListener {
             connections: WebConnections::new(connections_max),
             per_ip_max: per_ip_max(services),
             slots: FairPool::new(connections_max),
-            answers: Mutex::default(),
+            responses: Mutex::default(),
         })
     }
 
@@ -174,7 +174,7 @@ impl WebListener {
     }
 
     pub fn figures(&self) -> WebFigures {
-        WebFigures { connections: self.connections.count(), answers: self.answers.lock().clone() }
+        WebFigures { connections: self.connections.count(), answers: self.responses.lock().clone() }
     }
 
     async fn accept(self: Arc<Self>, responder: Responder) {
@@ -184,8 +184,8 @@ impl WebListener {
             let channel = Channel::default();
             Box::pin(WebClient { listener, responder, connection, peer, channel }.serve(stream)) as _
         };
-        let tasks = (&self.env, spawn_low_priority as _);
-        server::accept(tasks, &*self.socket, &self.connections, &*self.per_ip_max, &serve).await;
+        let spawner = server::ConnectionSpawner { env: &self.env, spawn: spawn_low_priority };
+        server::accept(spawner, &*self.socket, &self.connections, &*self.per_ip_max, &serve).await;
     }
 }
 
@@ -216,28 +216,28 @@ impl WebClient {
             self.channel.is_encrypted = true;
         }
         let client = Arc::new(self);
-        let response = |head, body| Box::pin(Arc::clone(&client).answer(head, body)) as _;
+        let response = |head, body| Box::pin(Arc::clone(&client).respond(head, body)) as _;
         server::speak(&client.listener.env, stream, &client.connection, &response).await
     }
 
-    async fn answer(self: Arc<Self>, head: Parts, body: IncomingBody) -> WebResponse {
+    async fn respond(self: Arc<Self>, head: Parts, body: IncomingBody) -> WebResponse {
         let has_credentials = head.headers.contains_key("authorization");
         let response = match &self.responder {
             Responder::Service(service) => {
                 let error_type = service.error_type(head.uri.path());
-                self.ask_service(service, head, body).await.unwrap_or_else(|error| refusal(error_type, &error))
+                self.call_service(service, head, body).await.unwrap_or_else(|error| refusal(error_type, &error))
             }
             Responder::Site(site, gate) => {
-                self.ask_site((site, gate), head, body).await.unwrap_or_else(|error| site.refusal(&error))
+                self.call_site(site, gate, head, body).await.unwrap_or_else(|error| site.refusal(&error))
             }
         };
         let status = response.0.status().as_u16();
-        *self.listener.answers.lock().entry(status).or_default() += 1;
+        *self.listener.responses.lock().entry(status).or_default() += 1;
         // As on a Kafka listener, each password guess costs a connection.
         if status == 401 && has_credentials { response.with_header("connection", "close") } else { response }
     }
 
-    async fn ask_service(
+    async fn call_service(
         &self,
         service: &Arc<dyn WebService>,
         head: Parts,
@@ -251,13 +251,14 @@ impl WebClient {
         let memory = caller.memory();
         let is_safe = head.method.is_safe();
         let slot = self.slot(Some(&caller))?;
-        let request = self.served(head, (body, &memory), caller)?;
-        Ok(memory.charge(Arc::clone(service).answer(request).await?, is_safe)?.keeping(slot))
+        let request = self.served(head, body, &memory, caller)?;
+        Ok(memory.charge(Arc::clone(service).respond(request).await?, is_safe)?.keeping(slot))
     }
 
-    async fn ask_site(
+    async fn call_site(
         &self,
-        (site, gate): (&Arc<dyn WebSite>, &Arc<SiteGate>),
+        site: &Arc<dyn WebSite>,
+        gate: &Arc<SiteGate>,
         head: Parts,
         body: IncomingBody,
     ) -> Result<WebResponse, WebError> {
@@ -273,9 +274,9 @@ impl WebClient {
         let is_safe = head.method.is_safe();
         let memory = visitor.caller.as_ref().map_or_else(|| HttpMemory::of_guests(&self.listener.env), Caller::memory);
         let slot = self.slot(visitor.caller.as_ref())?;
-        let mut request = self.served(head, (body, &memory), visitor)?;
+        let mut request = self.served(head, body, &memory, visitor)?;
         request.path.drain(..skipped);
-        Ok(memory.charge(Arc::clone(site).answer(request).await, is_safe)?.keeping(slot))
+        Ok(memory.charge(Arc::clone(site).respond(request).await, is_safe)?.keeping(slot))
     }
 
     /// Prevents a principal from occupying every connection with long-running requests.
@@ -295,7 +296,8 @@ impl WebClient {
     fn served<C>(
         &self,
         head: Parts,
-        (body, memory): (IncomingBody, &HttpMemory),
+        body: IncomingBody,
+        memory: &HttpMemory,
         caller: C,
     ) -> Result<ServedRequest<C>, WebError> {
         let body = RequestBody::new(body, memory, self.listener.request_bytes_max);

@@ -160,7 +160,8 @@ impl OidcProvider {
             .map(|secret| basic_login(&form_encoded(id), &form_encoded(&String::from_utf8_lossy(&secret.0))));
         let public = [("client_id", id.as_str())];
         let form = form(&[grant, if authorization.is_none() { &public } else { &[] }].concat());
-        self.ask(access, &WebRequest { url: &url, authorization: authorization.as_ref(), form: Some(&form) }).await
+        self.request_json(access, &WebRequest { url: &url, authorization: authorization.as_ref(), form: Some(&form) })
+            .await
     }
 
     async fn endpoints(&self) -> Result<OidcEndpoints, String> {
@@ -169,7 +170,7 @@ impl OidcProvider {
         }
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let mut found: OidcEndpoints =
-            self.ask(&self.access, &WebRequest { url: &url, ..WebRequest::default() }).await?;
+            self.request_json(&self.access, &WebRequest { url: &url, ..WebRequest::default() }).await?;
         let is_as_safe = |url: &str| is_url(url) && (url.starts_with("https:") || self.issuer.starts_with("http:"));
         found.end_session_endpoint.take_if(|url| !is_as_safe(url));
         if found.issuer != self.issuer {
@@ -180,7 +181,11 @@ impl OidcProvider {
         Ok(self.endpoints.lock().insert(found).clone())
     }
 
-    async fn ask<T: DeserializeOwned>(&self, access: &WebAccess, request: &WebRequest<'_>) -> Result<T, String> {
+    async fn request_json<T: DeserializeOwned>(
+        &self,
+        access: &WebAccess,
+        request: &WebRequest<'_>,
+    ) -> Result<T, String> {
         let body = web::send(&self.env, access, request).await.map_err(|why| format!("{}: {why}", request.url))?;
         // The parser's error message may quote a token.
         serde_json::from_slice(&body).map_err(|_| format!("{}: invalid OIDC response", request.url))

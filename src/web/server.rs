@@ -47,6 +47,13 @@ type ConnectionServer<'a> =
 
 type TaskSpawner = fn(&Env, BoxFuture<'static, ()>) -> JoinHandle<()>;
 
+/// Where the task of each connection runs, and the function that starts it.
+#[derive(Clone, Copy)]
+pub(crate) struct ConnectionSpawner<'a> {
+    pub env: &'a Env,
+    pub spawn: TaskSpawner,
+}
+
 /// An incoming request body. Shared by the request and the connection, which drains whatever the service left unread.
 #[derive(Clone)]
 pub(crate) struct IncomingBody(Arc<Mutex<Incoming>>);
@@ -75,13 +82,14 @@ pub fn serve_plain(
         };
         // At normal priority: liveness probes must get a response on a saturated node.
         let connections = WebConnections::new(PLAIN_CONNECTIONS_MAX);
-        accept((&env, |env, task| env.spawn(task)), &*socket, &connections, &|_| usize::MAX, &serve).await;
+        let spawner = ConnectionSpawner { env: &env, spawn: |env, task| env.spawn(task) };
+        accept(spawner, &*socket, &connections, &|_| usize::MAX, &serve).await;
     })
 }
 
 /// Accepts connections, and runs `serve` for each until it closes, becomes idle or is evicted. Never returns.
 pub(crate) async fn accept(
-    (env, spawn): (&Env, TaskSpawner),
+    ConnectionSpawner { env, spawn }: ConnectionSpawner<'_>,
     socket: &dyn Listener,
     connections: &Arc<WebConnections>,
     per_ip_max: &(dyn Fn(IpAddr) -> usize + Send + Sync),
@@ -97,7 +105,7 @@ pub(crate) async fn accept(
             }
         };
         let host = peer.ip().to_canonical();
-        let Some(connection) = connections.admit(number, (host, per_ip_max(host)), env.now()) else {
+        let Some(connection) = connections.admit(number, host, per_ip_max(host), env.now()) else {
             tracing::debug!(%peer, "HTTP connection closed: max.connections.per.ip reached");
             continue;
         };
@@ -204,8 +212,8 @@ mod tests {
         env.net().connect("node", PORT).await.unwrap()
     }
 
-    /// Asks on a connection that stays open.
-    async fn ask(connection: &mut Box<dyn Duplex>) -> String {
+    /// Sends a request on a connection that stays open.
+    async fn send_request(connection: &mut Box<dyn Duplex>) -> String {
         connection.write_all(b"GET / HTTP/1.1\r\nhost: node\r\n\r\n").await.unwrap();
         let mut response = Vec::new();
         while !response.ends_with(b"live") {
@@ -223,10 +231,10 @@ mod tests {
             tokio::time::advance(Duration::from_millis(1)).await;
             idle.push(connect(&env).await);
             if count % (PLAIN_CONNECTIONS_MAX / 2) == 0 {
-                assert!(ask(&mut in_use).await.starts_with("HTTP/1.1 200 OK"), "a connection in use stays");
+                assert!(send_request(&mut in_use).await.starts_with("HTTP/1.1 200 OK"), "a connection in use stays");
             }
         }
-        assert!(ask(&mut connect(&env).await).await.ends_with("live"));
+        assert!(send_request(&mut connect(&env).await).await.ends_with("live"));
         assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest had to go");
     }
 
@@ -235,14 +243,14 @@ mod tests {
         let env = start("live").await;
         let mut silent = connect(&env).await;
         let mut halting = connect(&env).await;
-        let mut asking = connect(&env).await;
+        let mut active = connect(&env).await;
         halting.write_all(b"GET / HTT").await.unwrap();
         let began = env.now();
         env.sleep(IDLE_MAX / 2).await;
-        ask(&mut asking).await;
+        send_request(&mut active).await;
         assert_eq!(silent.read(&mut [0]).await.unwrap(), 0);
         assert_eq!(env.now() - began, IDLE_MAX);
-        ask(&mut asking).await;
+        send_request(&mut active).await;
         assert_eq!(halting.read(&mut [0]).await.unwrap(), 0);
         assert_eq!(env.now() - began, 2 * IDLE_MAX);
     }

@@ -80,7 +80,8 @@ pub struct LoginWays {
 impl SiteGate {
     pub(crate) fn new(
         env: &Env,
-        (logins, callers): (&Arc<WebLogins>, &Arc<Callers>),
+        logins: &Arc<WebLogins>,
+        callers: &Arc<Callers>,
         settings: SiteSettings,
         port: u16,
     ) -> Result<SiteGate, String> {

@@ -152,7 +152,7 @@ impl Generator {
                 put_length(out, *compact, bytes.as_ref().map(Vec::len));
                 out.extend_from_slice(&bytes.unwrap_or_default());
             }
-            Kind::Array { compact, nullable, element } => self.array(out, (*compact, *nullable), element),
+            Kind::Array { compact, nullable, element } => self.array(out, *compact, *nullable, element),
             Kind::Struct { nullable: false, shape } => self.fields(out, shape),
             Kind::Struct { nullable: true, shape } => {
                 if self.unless_null(true) {
@@ -165,7 +165,7 @@ impl Generator {
         }
     }
 
-    fn array(&mut self, out: &mut BytesMut, (compact, nullable): (bool, bool), element: &Kind) {
+    fn array(&mut self, out: &mut BytesMut, compact: bool, nullable: bool, element: &Kind) {
         let count = match &mut self.attack {
             Some(attack) => {
                 attack.put_count(out, compact);

@@ -23,7 +23,7 @@ struct End {
 pub struct EpochEnds(BTreeMap<i32, End>);
 
 impl EpochEnds {
-    /// `asked`, which was past, ended at `offset`, and the newest epoch up to it was `epoch`.
+    /// `requested`, which was past, ended at `offset`, and the newest epoch up to it was `epoch`.
     pub fn answered(&mut self, requested: i32, epoch: i32, offset: i64, deleted_to: i64) -> Verdict {
         ensure(epoch >= 0 && epoch <= requested && offset >= 0, || {
             format!("the end of past epoch {requested} was answered as epoch {epoch} at {offset}")

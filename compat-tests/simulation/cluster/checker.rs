@@ -1,6 +1,6 @@
 //! Checks the state of all nodes from outside, between two steps of the simulation, and knows nothing of the workload.
 //!
-//! Invariants checked (docs/internals/simulation.md lists all): nodes agree on the metadata, and partitions in it are
+//! Invariants checked (docs/internals/simulation.md has more): nodes agree on the metadata, and partitions in it are
 //! sound; a partition has one leader per epoch, in one run of one node; what any replica ever counted as committed is
 //! on every member of the ISR and the ELR, on stable storage, the same bytes everywhere, and is never truncated or
 //! lost, not by a crash either.

@@ -7,7 +7,7 @@ from chores import Chores
 from harness.gauges import metrics
 from harness.web import Site
 
-LOG_FILTER = ("info,openraft=error,ottla_storage::engine::upkeep::merging=debug,ottla_tier::reclaimer=debug,"
+LOG_FILTER = ("info,openraft=error,ottla_storage::engine::maintenance::merging=debug,ottla_tier::reclaimer=debug,"
               "ottla_partitions::cleaner=debug")
 # Work is counted on node 1 only, and once for each sample in which it occurred.
 LOG_LINES = {"retention": "deleting records due to retention", "compaction": "log compaction completed",

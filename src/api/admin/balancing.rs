@@ -5,7 +5,7 @@ use ottla_admin::balancing::{BalancingReport, BalancingRequest};
 use ottla_base::error::ApiError;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn answer(ctx: &Context, requested: BalancingRequest) -> Result<BalancingReport, ApiError> {
+pub(super) async fn respond(ctx: &Context, requested: BalancingRequest) -> Result<BalancingReport, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let mut report = ctx.services.metadata.balancing(requested).await?;
     let may_know = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);

@@ -14,7 +14,7 @@ use ottla_broker::diagnostics::clients::{ClientActivity, ClientIdentity};
 use ottla_broker::diagnostics::remedies::{NAME_BYTES_MAX, clipped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn answer(ctx: &Context, request: ClientsRequest) -> Result<NodeClients, ApiError> {
+pub(super) async fn respond(ctx: &Context, request: ClientsRequest) -> Result<NodeClients, ApiError> {
     let registry = &ctx.services.clients;
     let image = ctx.services.metadata.image();
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);

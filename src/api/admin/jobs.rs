@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::context::{Context, Services};
 use crate::job_archive::{api_error, own_client, visit_archive};
-use crate::job_details::facts_of;
+use crate::job_details::details_of;
 use ottla_admin::framing::RESPONSE_BYTES_MAX;
 use ottla_admin::jobs::{
     JOB_KEYS_MAX, JobAction, JobDetails, JobEnd, JobList, JobPage, JobPageRequest, JobsRequest, KeysRequest,
@@ -153,49 +153,49 @@ async fn page_of(
     let mut is_full = false;
     let mut jobs = BTreeMap::new();
     let mut last_id = 0;
-    let mut visit = |facts: JobDetails| {
+    let mut visit = |details: JobDetails| {
         is_full = bytes > bytes_max;
         if is_full {
             return ControlFlow::Break(());
         }
-        last_id = facts.id;
-        bytes += 500 + 35 * facts.hashes.len() + 50 * facts.ends.len() + 200 * facts.nodes.len();
-        jobs.extend(visible_facts(ctx, facts, requested).map(|facts| (last_id, facts)));
+        last_id = details.id;
+        bytes += 500 + 35 * details.hashes.len() + 50 * details.ends.len() + 200 * details.nodes.len();
+        jobs.extend(visible_details(ctx, details, requested).map(|details| (last_id, details)));
         ControlFlow::Continue(())
     };
     visit_archive(&ctx.services, *ids.start()..=archived.min(*ids.end()), &mut visit).await?;
     let mut later = image.orders.iter().filter(|state| ids.contains(&state.order.id) && state.order.id > archived);
-    let _ = later.try_for_each(|state| visit(facts_of(image, state)));
+    let _ = later.try_for_each(|state| visit(details_of(image, state)));
     let next = is_full.then_some(last_id);
     // If an archived job is missing from the archive, fall back to what the metadata still holds of it.
     let last = next.unwrap_or(*ids.end()).min(archived);
     for state in image.orders.iter().filter(|state| (*ids.start()..=last).contains(&state.order.id)) {
         if let Entry::Vacant(entry) = jobs.entry(state.order.id)
-            && let Some(facts) = visible_facts(ctx, facts_of(image, state), requested)
+            && let Some(details) = visible_details(ctx, details_of(image, state), requested)
         {
-            entry.insert(facts);
+            entry.insert(details);
         }
     }
     Ok(JobPage { cluster_id: image.cluster_id.to_string(), orders: jobs.into_values().collect(), next })
 }
 
-/// Removes the parts of `facts` that the client did not request or is not authorized to see.
-fn visible_facts(ctx: &Context, mut facts: JobDetails, requested: &JobPageRequest) -> Option<JobDetails> {
-    let may_know = match facts.topic_id.is_empty() {
+/// Removes the parts of `details` that the client did not request or is not authorized to see.
+fn visible_details(ctx: &Context, mut details: JobDetails, requested: &JobPageRequest) -> Option<JobDetails> {
+    let may_know = match details.topic_id.is_empty() {
         true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
-        false => ctx.may(Operation::Describe, ResourceType::Topic, &facts.topic),
+        false => ctx.may(Operation::Describe, ResourceType::Topic, &details.topic),
     };
-    let is_requested =
-        requested.topics.is_empty() || requested.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
+    let is_requested = requested.topics.is_empty()
+        || requested.topics.iter().any(|it| [&details.topic, &details.topic_id].contains(&it));
     let is_broker =
         || requested.is_for_mirror && ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
-    if !requested.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) || is_broker()) {
-        (facts.salt, facts.hashes) = Default::default();
+    if !requested.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &details.topic) || is_broker()) {
+        (details.salt, details.hashes) = Default::default();
     }
     if !requested.with_hashes {
-        facts.ends = Vec::new();
+        details.ends = Vec::new();
     }
-    (may_know && is_requested).then_some(facts)
+    (may_know && is_requested).then_some(details)
 }
 
 pub(super) async fn keys(ctx: &Context, _: KeysRequest) -> Result<NodeKeys, ApiError> {

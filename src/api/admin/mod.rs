@@ -53,14 +53,14 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_wire::header;
 use ottla_wire::reply::{Body, ResponseTo};
 
-/// The routing table. Each row has the form `SomeInquiry::NAME => run(ctx, json, some::answer).await`.
+/// The routing table. Each row has the form `SomeRequest::NAME => run(ctx, json, some::respond).await`.
 async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiError> {
     match name {
         NodeStatusRequest::NAME => run(ctx, json, nodes::status).await,
         LastBackupRequest::NAME => run(ctx, json, nodes::last_backup).await,
         TopicLoadsRequest::NAME => run(ctx, json, loads::of_topics).await,
         PartitionLoadsRequest::NAME => run(ctx, json, loads::of_partitions).await,
-        TierRequest::NAME => run(ctx, json, tier::answer).await,
+        TierRequest::NAME => run(ctx, json, tier::respond).await,
         RebuildTier::NAME => run(ctx, json, tier::rebuild).await,
         UnstableWritesRequest::NAME => run(ctx, json, transactions::unstable).await,
         TransactionOwnersRequest::NAME => run(ctx, json, transactions::owners).await,
@@ -73,10 +73,10 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         ShareProblemsRequest::NAME => run(ctx, json, delays::problems).await,
         DelaysRequest::NAME => run(ctx, json, delays::of_topic).await,
         DelaySourcesRequest::NAME => run(ctx, json, delays::sources).await,
-        RolesRequest::NAME => run(ctx, json, roles::answer).await,
-        ClientsRequest::NAME => run(ctx, json, clients::answer).await,
-        RefusalsRequest::NAME => run(ctx, json, refusals::answer).await,
-        BalancingRequest::NAME => run(ctx, json, balancing::answer).await,
+        RolesRequest::NAME => run(ctx, json, roles::respond).await,
+        ClientsRequest::NAME => run(ctx, json, clients::respond).await,
+        RefusalsRequest::NAME => run(ctx, json, refusals::respond).await,
+        BalancingRequest::NAME => run(ctx, json, balancing::respond).await,
         MirrorsRequest::NAME => run(ctx, json, mirrors::report).await,
         MirrorCommand::NAME => run(ctx, json, mirrors::command).await,
         MembershipRequest::NAME => run(ctx, json, mirrors::membership).await,

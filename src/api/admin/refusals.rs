@@ -8,7 +8,7 @@ use ottla_broker::authorizer::{Question, Requester};
 use ottla_broker::diagnostics::refusals::KeptRefusal;
 use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
 
-pub(super) async fn answer(ctx: &Context, _: RefusalsRequest) -> Result<NodeRefusals, ApiError> {
+pub(super) async fn respond(ctx: &Context, _: RefusalsRequest) -> Result<NodeRefusals, ApiError> {
     let table = &ctx.services.refusals;
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     // A client must not learn the name of a topic by sending its id.

@@ -24,7 +24,7 @@ const START_RETRIES: u32 = 5;
 /// How long to wait for a renewed claim on the bucket to appear in this broker's metadata.
 const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 
-pub(super) async fn answer(ctx: &Context, requested: TierRequest) -> Result<TierReport, ApiError> {
+pub(super) async fn respond(ctx: &Context, requested: TierRequest) -> Result<TierReport, ApiError> {
     let may_describe = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
     requested.topic.iter().try_for_each(|topic| ctx.require(Operation::Describe, ResourceType::Topic, topic))?;
     let image = ctx.services.metadata.image();

@@ -25,7 +25,8 @@ pub(super) async fn handle(
     ctx: Context,
     target: Arc<FaultTarget>,
     api: &'static Api,
-    (frame, body): (Bytes, Bytes),
+    frame: Bytes,
+    body: Bytes,
 ) -> DispatchOutcome {
     let faulty = Context { fault: Some(Arc::clone(&target)), ..ctx.clone() };
     if api.key == API_VERSIONS && faulty.fault_among(&[ErrorCode::UnsupportedVersion]).is_some() {

@@ -18,13 +18,14 @@ use ottla_base::error::ApiError;
 /// Submits the well-formed replacements to the quorum, and responds once the changes are in the image.
 pub async fn handle(ctx: &Context, request: AlterConfigsRequest) -> Reply<AlterConfigsResponse> {
     let configs: Vec<Vec<AlterableConfig>> = request.resources.iter().map(sets).collect();
-    let known = request.resources.iter().zip(&configs).filter(|(asked, _)| is_known(asked.resource_type));
-    let asked: Vec<RequestedAlteration<'_>> = known.map(|(resource, configs)| asked(resource, configs)).collect();
-    let mut outcomes = alter(ctx, &asked, request.validate_only).await.into_iter();
-    let respond = |asked: &AlterConfigsResource| {
-        let known = is_known(asked.resource_type).then(|| outcomes.next()).flatten();
-        let unknown = || Err(invalid(&format!("Unknown resource type {}", asked.resource_type)));
-        response(asked, known.unwrap_or_else(unknown))
+    let known = request.resources.iter().zip(&configs).filter(|(requested, _)| is_known(requested.resource_type));
+    let requested: Vec<RequestedAlteration<'_>> =
+        known.map(|(resource, configs)| alteration_of(resource, configs)).collect();
+    let mut outcomes = alter(ctx, &requested, request.validate_only).await.into_iter();
+    let respond = |requested: &AlterConfigsResource| {
+        let known = is_known(requested.resource_type).then(|| outcomes.next()).flatten();
+        let unknown = || Err(invalid(&format!("Unknown resource type {}", requested.resource_type)));
+        response(requested, known.unwrap_or_else(unknown))
     };
     Reply::Now(AlterConfigsResponse::default().with_responses(request.resources.iter().map(respond).collect()))
 }
@@ -33,7 +34,7 @@ fn is_known(kind: i8) -> bool {
     matches!(kind, resource::TOPIC | resource::BROKER | resource::CLIENT_METRICS | resource::GROUP)
 }
 
-fn asked<'a>(resource: &'a AlterConfigsResource, configs: &'a [AlterableConfig]) -> RequestedAlteration<'a> {
+fn alteration_of<'a>(resource: &'a AlterConfigsResource, configs: &'a [AlterableConfig]) -> RequestedAlteration<'a> {
     RequestedAlteration { kind: resource.resource_type, name: resource.resource_name.as_str(), configs, replace: true }
 }
 

@@ -54,13 +54,14 @@ fn topics(requested: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
     let mut altered = altered.into_iter();
     let of_topic = |topic: &Proposals| {
         let outcomes = topic.partitions.iter().zip(altered.by_ref());
-        let partitions = outcomes.map(|(partition, outcome)| answer(partition.partition_index, outcome)).collect();
+        let partitions =
+            outcomes.map(|(partition, outcome)| partition_response(partition.partition_index, outcome)).collect();
         TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions)
     };
     requested.iter().map(of_topic).collect()
 }
 
-fn answer(index: i32, outcome: Altered) -> PartitionData {
+fn partition_response(index: i32, outcome: Altered) -> PartitionData {
     let response = PartitionData::default().with_partition_index(index);
     match outcome {
         Ok(altered) => response

@@ -43,7 +43,7 @@ pub async fn handle(ctx: &Context, request: ConsumerGroupHeartbeatRequest) -> Re
         match response.await {
             Ok(Ok(alive)) => {
                 watch.into_iter().for_each(DepartureWatch::begin);
-                answered(alive)
+                heartbeat_response(alive)
             }
             Ok(Err(error)) => refused(&error),
             Err(code) => refused(&code.into()),
@@ -90,7 +90,7 @@ fn owned(topics: &[OwnedTopic]) -> PartitionSet {
     owned
 }
 
-fn answered(alive: MemberAlive) -> ConsumerGroupHeartbeatResponse {
+fn heartbeat_response(alive: MemberAlive) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(text(&alive.member_id)))
         .with_member_epoch(alive.epoch)

@@ -19,7 +19,8 @@ use ottla_security::acl::{Acl, AclFilter};
 
 /// Responds once the ACLs have been removed from the image.
 pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {
-    let wanted: Vec<Result<AclFilter, ApiError>> = request.filters.iter().map(|filter| asked(ctx, filter)).collect();
+    let wanted: Vec<Result<AclFilter, ApiError>> =
+        request.filters.iter().map(|filter| requested_filter(ctx, filter)).collect();
     let valid: Vec<AclFilter> = wanted.iter().flatten().cloned().collect();
     let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
     let deleted = match valid.is_empty() {
@@ -51,7 +52,7 @@ fn delete(ctx: &Context, filters: Vec<AclFilter>) -> AdminChange<Result<Vec<Vec<
     })
 }
 
-fn asked(ctx: &Context, filter: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {
+fn requested_filter(ctx: &Context, filter: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {
     if ctx.services.authorizer.get().is_none() {
         return Err(ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
     }

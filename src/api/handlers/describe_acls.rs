@@ -18,7 +18,7 @@ use ottla_security::acl::AclFilter;
 pub async fn handle(ctx: &Context, request: DescribeAclsRequest) -> Reply<DescribeAclsResponse> {
     let filter = match ctx.services.authorizer.get() {
         None => Err(ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker")),
-        Some(_) => asked(&request),
+        Some(_) => requested_filter(&request),
     };
     Reply::Now(match filter {
         Ok(filter) => {
@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: DescribeAclsRequest) -> Reply<Descri
     })
 }
 
-fn asked(request: &DescribeAclsRequest) -> Result<AclFilter, ApiError> {
+fn requested_filter(request: &DescribeAclsRequest) -> Result<AclFilter, ApiError> {
     let numbers = AclNumbers {
         resource_type: request.resource_type_filter,
         pattern_type: request.pattern_type_filter,

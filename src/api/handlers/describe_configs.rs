@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
     });
     let image = ctx.services.metadata.image();
     let excessive =
-        request.resources.iter().map(|requested| settings_asked(&image, requested)).sum::<usize>() > SETTINGS_MAX;
+        request.resources.iter().map(|requested| settings_requested(&image, requested)).sum::<usize>() > SETTINGS_MAX;
     let refusal = unknown.or_else(|| {
         excessive.then(|| invalid(format!("The response would contain more than {SETTINGS_MAX} settings.")))
     });
@@ -41,7 +41,7 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
         let result = DescribeConfigsResult::default()
             .with_resource_type(requested.resource_type)
             .with_resource_name(requested.resource_name.clone());
-        match refusal.clone().map_or_else(|| describe(ctx, (&image, &config), requested, detail), Err) {
+        match refusal.clone().map_or_else(|| describe(ctx, &image, &config, requested, detail), Err) {
             Ok(configs) => result.with_configs(configs),
             Err(why) => result.with_error_code(why.code.code()).with_error_message(message(&why)),
         }
@@ -51,7 +51,7 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
 
 /// Returns the maximum number of settings in the response for a resource. Broker settings that Kafka does not have are
 /// not counted.
-fn settings_asked(image: &ClusterImage, requested: &DescribeConfigsResource) -> usize {
+fn settings_requested(image: &ClusterImage, requested: &DescribeConfigsResource) -> usize {
     let rows = match requested.resource_type {
         resource::TOPIC if image.topics.by_name(&requested.resource_name).is_none() => 0,
         resource::TOPIC => TOPIC_ROWS.len(),
@@ -67,7 +67,8 @@ fn settings_asked(image: &ClusterImage, requested: &DescribeConfigsResource) -> 
 
 fn describe(
     ctx: &Context,
-    (image, config): (&ClusterImage, &Config),
+    image: &ClusterImage,
+    config: &Config,
     requested: &DescribeConfigsResource,
     detail: Detail,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {

@@ -31,7 +31,7 @@ const NOT_HERE: &str = "This server does not host this topic-partition.";
 pub async fn handle(ctx: &Context, request: DescribeQuorumRequest) -> Reply<DescribeQuorumResponse> {
     let version = ctx.request.version;
     let image = ctx.services.metadata.image();
-    if !asks_for_metadata(&request.topics) {
+    if !requests_metadata(&request.topics) {
         return Reply::Now(refused(&request.topics));
     }
     let Some(state) = ctx.services.metadata.quorum_state() else {
@@ -56,7 +56,7 @@ pub async fn handle(ctx: &Context, request: DescribeQuorumRequest) -> Reply<Desc
     Reply::Now(response.with_nodes(nodes.collect()))
 }
 
-fn asks_for_metadata(topics: &[RequestedTopic]) -> bool {
+fn requests_metadata(topics: &[RequestedTopic]) -> bool {
     let [topic] = topics else { return false };
     let [partition] = topic.partitions.as_slice() else { return false };
     topic.topic_name.as_str() == METADATA_TOPIC && partition.partition_index == METADATA_PARTITION

@@ -17,12 +17,12 @@ use ottla_base::error::ApiError;
 
 /// Submits the well-formed changes to the quorum, and responds once they are in the image.
 pub async fn handle(ctx: &Context, request: IncrementalAlterConfigsRequest) -> Reply<IncrementalAlterConfigsResponse> {
-    let outcomes = alter(ctx, &asked(&request.resources), request.validate_only).await;
-    let responses = request.resources.iter().zip(outcomes).map(|(asked, outcome)| response(asked, outcome));
+    let outcomes = alter(ctx, &alterations_of(&request.resources), request.validate_only).await;
+    let responses = request.resources.iter().zip(outcomes).map(|(requested, outcome)| response(requested, outcome));
     Reply::Now(IncrementalAlterConfigsResponse::default().with_responses(responses.collect()))
 }
 
-fn asked(resources: &[AlterConfigsResource]) -> Vec<RequestedAlteration<'_>> {
+fn alterations_of(resources: &[AlterConfigsResource]) -> Vec<RequestedAlteration<'_>> {
     let mut requested = Vec::with_capacity(resources.len());
     for AlterConfigsResource { resource_type: kind, resource_name: name, configs, .. } in resources {
         requested.push(RequestedAlteration { kind: *kind, name, configs, replace: false });

@@ -39,8 +39,8 @@ enum RequestedTopics<'a> {
 pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataResponse> {
     let version = ctx.request.version;
     let fault = ctx.fault_among(if version >= 13 { &[ErrorCode::RebootstrapRequired] } else { &[] });
-    let asked = match fault.map_or_else(|| asked(version, &request), Err) {
-        Ok(asked) => asked,
+    let requested = match fault.map_or_else(|| requested_topics(version, &request), Err) {
+        Ok(requested) => requested,
         Err(code) => return Reply::Now(refused(&request, code)),
     };
     let image = ctx.services.metadata.image();
@@ -49,7 +49,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
     let view = TopicView { image: &image, listener, version };
     let mut failed = Vec::new();
     let mut pending = None;
-    let mut topics: Vec<MetadataResponseTopic> = match &asked {
+    let mut topics: Vec<MetadataResponseTopic> = match &requested {
         RequestedTopics::All => {
             let topics = image.topics.iter().filter(|topic| permissions.may_see_topic(&topic.name));
             topics.map(|topic| view.topic(topic)).collect()
@@ -105,7 +105,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
     auto_creation::reply(ctx, response, pending)
 }
 
-fn asked(version: i16, request: &MetadataRequest) -> Result<RequestedTopics<'_>, ErrorCode> {
+fn requested_topics(version: i16, request: &MetadataRequest) -> Result<RequestedTopics<'_>, ErrorCode> {
     let topics = match &request.topics {
         None => return Ok(RequestedTopics::All),
         Some(topics) if topics.is_empty() && version == 0 => return Ok(RequestedTopics::All),
@@ -182,10 +182,10 @@ mod tests {
     #[test]
     fn all_topics_are_asked_for_differently_in_version_0() {
         let null = MetadataRequest::default().with_topics(None);
-        assert_eq!(asked(1, &null), Ok(RequestedTopics::All));
-        assert_eq!(asked(0, &named(&[])), Ok(RequestedTopics::All));
-        assert_eq!(asked(1, &named(&[])), Ok(RequestedTopics::Names(vec![])));
-        assert_eq!(asked(9, &named(&["b", "a", "b"])), Ok(RequestedTopics::Names(vec!["b", "a"])));
+        assert_eq!(requested_topics(1, &null), Ok(RequestedTopics::All));
+        assert_eq!(requested_topics(0, &named(&[])), Ok(RequestedTopics::All));
+        assert_eq!(requested_topics(1, &named(&[])), Ok(RequestedTopics::Names(vec![])));
+        assert_eq!(requested_topics(9, &named(&["b", "a", "b"])), Ok(RequestedTopics::Names(vec!["b", "a"])));
     }
 
     #[test]
@@ -193,8 +193,8 @@ mod tests {
         let by_id = MetadataRequestTopic::default().with_name(None).with_topic_id(Uuid::from_u128(7));
         let mut request = named(&["a"]);
         request.topics.as_mut().expect("named").extend([by_id.clone(), by_id]);
-        assert_eq!(asked(12, &request), Ok(RequestedTopics::Ids(vec![KafkaUuid(7)])));
-        assert_eq!(asked(10, &request), Err(ErrorCode::InvalidRequest));
+        assert_eq!(requested_topics(12, &request), Ok(RequestedTopics::Ids(vec![KafkaUuid(7)])));
+        assert_eq!(requested_topics(10, &request), Err(ErrorCode::InvalidRequest));
         let response = refused(&request, ErrorCode::InvalidRequest);
         assert_eq!(response.topics.len(), 3);
         assert_eq!(response.topics[1].topic_id, Uuid::from_u128(7));
@@ -204,6 +204,6 @@ mod tests {
     fn a_topic_with_neither_name_nor_id_is_refused() {
         let nothing = MetadataRequestTopic::default().with_name(None);
         let request = MetadataRequest::default().with_topics(Some(vec![nothing]));
-        assert_eq!(asked(12, &request), Err(ErrorCode::InvalidRequest));
+        assert_eq!(requested_topics(12, &request), Err(ErrorCode::InvalidRequest));
     }
 }

@@ -124,14 +124,14 @@ fn response(version: i16, image: &ClusterImage, groups: Vec<(WantedGroup, Fetche
         Ok(fetched) => OffsetFetchResponse::default().with_topics(fetched.iter().map(topic_response).collect()),
         Err(code) if version >= TOP_ERROR => OffsetFetchResponse::default().with_error_code(code.code()),
         Err(code) => {
-            let topics = topics.unwrap_or_default().into_iter().map(|topic| topic_response(&refused(topic, code)));
-            OffsetFetchResponse::default().with_topics(topics.collect())
+            let topics = topics.unwrap_or_default().into_iter().map(|(topic, indexes)| refused(topic, indexes, code));
+            OffsetFetchResponse::default().with_topics(topics.map(|topic| topic_response(&topic)).collect())
         }
     }
 }
 
 /// A topic with the same error for every partition.
-fn refused((topic, indexes): (TopicName, Vec<PartitionIndex>), code: ErrorCode) -> FetchedTopic {
+fn refused(topic: TopicName, indexes: Vec<PartitionIndex>, code: ErrorCode) -> FetchedTopic {
     FetchedTopic { topic, partitions: indexes.into_iter().map(|index| FetchedOffset::none(index, code)).collect() }
 }
 
@@ -172,7 +172,7 @@ fn group_response(
         topics.push(reply);
     }
     for (id, indexes) in wanted.unknown {
-        let refused = refused((TopicName::from(""), indexes), ErrorCode::UnknownTopicId);
+        let refused = refused(TopicName::from(""), indexes, ErrorCode::UnknownTopicId);
         let partitions = refused.partitions.iter().map(partition_response).collect();
         let mut reply = OffsetFetchResponseTopics::default().with_partitions(partitions);
         bridge::carry_id(&mut reply.unknown_tagged_fields, bridge::TOPIC_ID, id);
@@ -194,7 +194,7 @@ fn partition_response(at: &FetchedOffset) -> OffsetFetchResponsePartitions {
 mod tests {
     use super::*;
 
-    fn answered(version: i16, fetched: FetchedOffsets) -> OffsetFetchResponse {
+    fn response_for(version: i16, fetched: FetchedOffsets) -> OffsetFetchResponse {
         let topics = Some(vec![(TopicName::from("t"), vec![3])]);
         let wanted = WantedGroup { group: WireGroupId(text("g")), member: None, topics, unknown: Vec::new() };
         response(version, &ClusterImage::default(), vec![(wanted, fetched)])
@@ -203,12 +203,12 @@ mod tests {
     #[test]
     fn an_error_stands_where_the_version_looks_for_it() {
         let refused = || Err(ErrorCode::NotCoordinator);
-        let first = answered(1, refused());
+        let first = response_for(1, refused());
         let partition = &first.topics[0].partitions[0];
         assert_eq!((first.error_code, partition.error_code, partition.committed_offset), (0, 16, -1));
-        let second = answered(2, refused());
+        let second = response_for(2, refused());
         assert_eq!((second.error_code, second.topics.len()), (16, 0));
-        let eighth = answered(8, refused());
+        let eighth = response_for(8, refused());
         assert_eq!((eighth.error_code, eighth.groups[0].error_code), (0, 16));
     }
 
@@ -217,10 +217,10 @@ mod tests {
         let at =
             FetchedOffset { index: 3, offset: 42, leader_epoch: 5, metadata: "note".into(), code: ErrorCode::None };
         let fetched = || Ok(vec![FetchedTopic { topic: "t".into(), partitions: vec![at.clone()] }]);
-        let old = answered(7, fetched());
+        let old = response_for(7, fetched());
         let old = &old.topics[0].partitions[0];
         assert_eq!((old.partition_index, old.committed_offset, old.committed_leader_epoch), (3, 42, 5));
-        let new = answered(8, fetched());
+        let new = response_for(8, fetched());
         assert_eq!(&**new.groups[0].group_id, "g");
         assert_eq!(new.groups[0].topics[0].partitions[0].metadata.as_deref(), Some("note"));
     }

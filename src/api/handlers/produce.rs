@@ -75,7 +75,7 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
             let mut outcome = match (acks, topic) {
                 (Ok(acks), Ok(topic)) => {
                     let verified = verified.remove(&(topic.id, index)).unwrap_or(Ok(Verified::Open));
-                    append(ctx, &image, topic, (data, gap), acks, verified).await
+                    append(ctx, &image, topic, PartitionAppend { data, gap, acks, verified }).await
                 }
                 (Err(code), _) | (Ok(_), Err(code)) => Err(code.into()),
             };
@@ -143,14 +143,16 @@ fn topic_of<'a>(ctx: &Context, image: &'a ClusterImage, data: &TopicProduceData)
     Ok(topic)
 }
 
-async fn append(
-    ctx: &Context,
-    image: &ClusterImage,
-    topic: &Topic,
-    (data, gap): (PartitionProduceData, Option<Gap>),
+/// The records that a request has for one partition, and the conditions for appending them.
+struct PartitionAppend {
+    data: PartitionProduceData,
+    gap: Option<Gap>,
     acks: Acks,
     verified: Result<Verified, ErrorCode>,
-) -> Appending {
+}
+
+async fn append(ctx: &Context, image: &ClusterImage, topic: &Topic, request: PartitionAppend) -> Appending {
+    let PartitionAppend { data, gap, acks, verified } = request;
     let partition = ctx.services.partitions.of(topic, data.index)?;
     ctx.services.partitions.room_for(&partition).await;
     gap.map_or(Ok(()), |gap| gap.check_producer(&partition))?;

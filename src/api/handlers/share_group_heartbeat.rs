@@ -48,7 +48,7 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
                 if let Some(initialization) = alive.initialization.take() {
                     services.share_offsets.begin_initialization(initialization);
                 }
-                answered(alive)
+                heartbeat_response(alive)
             }
             Ok(Err(error)) => refused(&error),
             Err(code) => refused(&code.into()),
@@ -56,7 +56,7 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
     }))
 }
 
-fn answered(alive: ShareMemberAlive) -> ShareGroupHeartbeatResponse {
+fn heartbeat_response(alive: ShareMemberAlive) -> ShareGroupHeartbeatResponse {
     ShareGroupHeartbeatResponse::default()
         .with_member_id(Some(text(&alive.member_id)))
         .with_member_epoch(alive.epoch)

@@ -52,7 +52,7 @@ pub async fn handle(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> Rep
                     true => String::new(),
                     false => ctx.create_streams_topics(&alive.missing_topics).await,
                 };
-                answered(alive, &more)
+                heartbeat_response(alive, &more)
             }
             Ok(Err(error)) => refused(error),
             Err(code) => refused(code.into()),
@@ -87,7 +87,7 @@ fn heartbeat(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> StreamsGro
     }
 }
 
-fn answered(alive: StreamsMemberAlive, more: &str) -> StreamsGroupHeartbeatResponse {
+fn heartbeat_response(alive: StreamsMemberAlive, more: &str) -> StreamsGroupHeartbeatResponse {
     let status = |(status, detail): (StreamsStatus, String)| {
         let more = if status == StreamsStatus::MissingInternalTopics { more } else { "" };
         StatusValue { code: status as i8, detail: format!("{detail}{more}").into() }

@@ -21,7 +21,8 @@ macro_rules! coordinate {
         let topics = $request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|asked| {
                 let id = ottla_base::ids::TopicIdPartition { topic: topic.topic_id.into(), partition: asked.partition };
-                let ($key, $asked) = (ottla_coordinator::share::SharePartitionKey::new(&group, id), asked);
+                let $key = ottla_coordinator::share::SharePartitionKey::new(&group, id);
+                let $asked = asked;
                 (asked.partition, $call)
             });
             (topic.topic_id, partitions.collect())

@@ -51,12 +51,12 @@ struct PoolState {
     /// The size of a batch that recently exceeded its reservation. It decays with each reservation.
     large_batch_bytes: usize,
     /// At most one entry for each fetch in progress.
-    waiting: VecDeque<(Wish, oneshot::Sender<Reservation>)>,
+    waiting: VecDeque<(ReservationSpec, oneshot::Sender<Reservation>)>,
 }
 
 /// The amounts that a fetch requests from the pool: `needed ≤ most`.
 #[derive(Clone, Copy)]
-struct Wish {
+struct ReservationSpec {
     /// The fetch waits until this much is free.
     needed: usize,
     /// The fetch gets this much even above its share, provided that as much is left for others.
@@ -96,13 +96,13 @@ impl ResponsePool {
 
     /// Reserves the share of a fetch with these `min_bytes` and `max_bytes`, if that is possible without waiting.
     fn try_reserve(&self, bytes_min: usize, bytes_max: usize) -> Option<Reservation> {
-        let bytes = self.0.lock().take_in_turn(Wish::of(0, bytes_min, bytes_max))?;
+        let bytes = self.0.lock().take_in_turn(ReservationSpec::of(0, bytes_min, bytes_max))?;
         Some(Reservation { pool: self.clone(), bytes, is_streamed: false })
     }
 
     /// Waits for the share of a fetch with these `min_bytes` and `max_bytes`, and at least for `batch_bytes`.
     pub async fn reserve(&self, batch_bytes: usize, bytes_min: usize, bytes_max: usize) -> Reservation {
-        let spec = Wish::of(batch_bytes, bytes_min, bytes_max);
+        let spec = ReservationSpec::of(batch_bytes, bytes_min, bytes_max);
         let granted = {
             let mut state = self.0.lock();
             if let Some(bytes) = state.take_in_turn(spec) {
@@ -235,16 +235,16 @@ impl RecordMemory {
     }
 }
 
-impl Wish {
-    fn of(batch_bytes: usize, bytes_min: usize, bytes_max: usize) -> Wish {
+impl ReservationSpec {
+    fn of(batch_bytes: usize, bytes_min: usize, bytes_max: usize) -> ReservationSpec {
         let needed = SHARE_BYTES_MIN.min(bytes_max).max(batch_bytes);
         // Reads end at whole batches, so exactly `bytes_min` would give less than that.
-        Wish { needed, preferred: bytes_min.saturating_mul(2), most: bytes_max.max(needed) }
+        ReservationSpec { needed, preferred: bytes_min.saturating_mul(2), most: bytes_max.max(needed) }
     }
 }
 
 impl PoolState {
-    fn take_in_turn(&mut self, spec: Wish) -> Option<usize> {
+    fn take_in_turn(&mut self, spec: ReservationSpec) -> Option<usize> {
         if self.waiting.is_empty() || spec.most <= SMALL_BYTES { self.take(spec) } else { None }
     }
 
@@ -254,7 +254,7 @@ impl PoolState {
         self.waiting.pop_front().map(|(_, grant)| (bytes, grant))
     }
 
-    fn take(&mut self, spec: Wish) -> Option<usize> {
+    fn take(&mut self, spec: ReservationSpec) -> Option<usize> {
         let size = self.size - self.streamed.min(self.size / 2);
         let free = size.saturating_sub(self.used);
         // A reservation that is too small for the first batch costs a second read.

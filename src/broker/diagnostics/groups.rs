@@ -298,7 +298,7 @@ impl GroupLags {
         let leaders: Vec<BrokerId> = by_leader.keys().copied().collect();
         let mut requested = Vec::new();
         for (leader, led) in by_leader {
-            requested.push(self.env.timeout(waits.timeout, self.ask_leader(leader, led)));
+            requested.push(self.env.timeout(waits.timeout, self.query_leader(leader, led)));
         }
         let outcomes = leaders.into_iter().zip(join_all(requested).await);
         waits.late_leaders.extend(outcomes.filter(|(_, outcome)| outcome.is_none()).map(|(leader, _)| leader));
@@ -331,7 +331,7 @@ impl GroupLags {
         group.partitions.sort_by(|one, other| one.at.topic.cmp(&other.at.topic));
     }
 
-    async fn ask_leader(&self, leader: BrokerId, mut partitions: Vec<&mut MeasuredPartition>) {
+    async fn query_leader(&self, leader: BrokerId, mut partitions: Vec<&mut MeasuredPartition>) {
         let requested_max = if leader == self.node { usize::MAX } else { POSITIONS_MAX };
         for requested in partitions.chunks_mut(requested_max) {
             let response = if leader == self.node {

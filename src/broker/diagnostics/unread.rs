@@ -204,7 +204,8 @@ impl KnownOfLogs {
         let too_old =
             |(at, retention_ms): (WallMillis, i64)| at.saturating_add(retention_ms).saturating_sub(now).max(0);
         let too_much = |retention_bytes| {
-            let offsets = (log.end() - log.from, log.offsets.log_end - log.offsets.log_start);
+            let offsets =
+                LogOffsetCounts { unread: log.end() - log.from, all: log.offsets.log_end - log.offsets.log_start };
             let tiered = log.partition.tier_figures().map(|tier| tier.tier_bytes + tier.lag_bytes);
             too_much_in_ms(
                 tiered.unwrap_or(0).max(log.partition.size().0),
@@ -254,9 +255,16 @@ fn first_in(batches: &[Bytes], from: Offset) -> Option<FirstUnread> {
     Some(FirstUnread::NotBefore(next))
 }
 
+/// The number of unread offsets in a log, and the number of all its offsets.
+struct LogOffsetCounts {
+    unread: i64,
+    all: i64,
+}
+
 /// The time until `retention_bytes` of data follow the first unread record, assuming that all offsets have the same
 /// size.
-fn too_much_in_ms(bytes: u64, (unread, all): (i64, i64), retention_bytes: i64, per_second: Option<f64>) -> Option<i64> {
+fn too_much_in_ms(bytes: u64, offsets: LogOffsetCounts, retention_bytes: i64, per_second: Option<f64>) -> Option<i64> {
+    let LogOffsetCounts { unread, all } = offsets;
     let offset_bytes = bytes as f64 / all.max(1) as f64;
     let room_bytes = retention_bytes as f64 - unread as f64 * offset_bytes;
     if room_bytes <= 0.0 {
@@ -291,9 +299,9 @@ mod tests {
 
     #[test]
     fn the_size_limit_is_reached_at_the_pace_of_the_producers() {
-        assert_eq!(too_much_in_ms(10_000, (20, 100), 5_000, Some(3.0)), Some(10_000));
-        assert_eq!(too_much_in_ms(10_000, (50, 100), 5_000, None), Some(0));
-        assert_eq!(too_much_in_ms(10_000, (20, 100), 5_000, Some(0.0)), None);
+        assert_eq!(too_much_in_ms(10_000, LogOffsetCounts { unread: 20, all: 100 }, 5_000, Some(3.0)), Some(10_000));
+        assert_eq!(too_much_in_ms(10_000, LogOffsetCounts { unread: 50, all: 100 }, 5_000, None), Some(0));
+        assert_eq!(too_much_in_ms(10_000, LogOffsetCounts { unread: 20, all: 100 }, 5_000, Some(0.0)), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -169,19 +169,19 @@ impl FetchSession {
     /// The change list for `reader`. If the reader differs from the last one, a new list is created and every partition
     /// is listed.
     fn changes_for(&mut self, reader: FetchReader) -> Arc<ChangedPartitions> {
-        if let Some((_, changes)) = self.news.as_ref().filter(|(last, _)| *last == reader) {
+        if let Some((_, changes)) = self.changes.as_ref().filter(|(last, _)| *last == reader) {
             return changes.clone();
         }
         self.order.values_mut().for_each(|cached| cached.end_watch());
         self.listed = self.order.keys().copied().collect();
         let changes = ChangedPartitions::new(reader.follower.map(|(id, _)| id));
-        self.news = Some((reader, changes.clone()));
+        self.changes = Some((reader, changes.clone()));
         changes
     }
 
     /// Starts watching the partitions in `wanted` that were found and are not watched yet.
     fn watch(&mut self, wanted: &[(FetchKey, PartitionFetch)], found: &[FetchTarget]) {
-        let Some((reader, changes)) = &self.news else { return };
+        let Some((reader, changes)) = &self.changes else { return };
         for ((key, _), (partition, _)) in wanted.iter().zip(found) {
             let (Ok(partition), Some(place)) = (partition, self.places.get(key)) else { continue };
             let Some(cached) = self.order.get_mut(place) else { continue };

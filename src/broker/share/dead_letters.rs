@@ -283,7 +283,7 @@ impl DeadLetterWriter {
             let content = original.filter(|content| size(content) <= topic.message_bytes_max).unwrap_or_default();
             if !batch.is_empty() && batch.size_bytes() + size(&content) > bytes_max {
                 let full = std::mem::replace(&mut batch, BatchBuilder::new(now_ms));
-                let stored = self.store_dead_letters((&topic.name, partition), full, &hosted.letters).await;
+                let stored = self.store_dead_letters(&topic.name, partition, full, &hosted.letters).await;
                 stored.map_err(|error| WriteError::of_produce(error, unwritten_from))?;
                 unwritten_from = offset;
             }
@@ -292,14 +292,15 @@ impl DeadLetterWriter {
         if batch.is_empty() {
             return Ok(());
         }
-        let stored = self.store_dead_letters((&topic.name, partition), batch, &hosted.letters).await;
+        let stored = self.store_dead_letters(&topic.name, partition, batch, &hosted.letters).await;
         stored.map_err(|error| WriteError::of_produce(error, unwritten_from))
     }
 
     /// Produces a batch to the leader, and waits until all in-sync replicas have stored it.
     async fn store_dead_letters(
         &self,
-        (topic, partition): (&str, PartitionIndex),
+        topic: &str,
+        partition: PartitionIndex,
         batch: BatchBuilder,
         counts: &DeadLetterCounts,
     ) -> Result<(), ClientError> {

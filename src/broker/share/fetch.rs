@@ -27,6 +27,13 @@ use ottla_records::{BatchHeader, CommittedBatches, gaps};
 /// The bytes that are read from a log at a time. The number of records in them is known only after the read.
 const READ_BYTES: usize = 1 << 20;
 
+/// A read from a log: where it began, what it returned, and its [`log_batches`].
+struct CompletedShareRead<'a> {
+    next: NextRead,
+    read: Read,
+    log: &'a [LogBatch],
+}
+
 /// The parameters of one member's fetch.
 #[derive(Clone, Debug)]
 pub struct ShareFetch {
@@ -209,7 +216,8 @@ impl ShareFetch {
             };
             let wanted_records = records_max.min(self.settings.limits.locks_max);
             let (read, log) = with_log_batches(&groups.env, read, wanted_records).await;
-            let goes_on = self.take(groups, hosted, next, records_max, (read, &log[..]), &mut shared);
+            let completed = CompletedShareRead { next, read, log: &log[..] };
+            let goes_on = self.take(groups, hosted, completed, records_max, &mut shared);
             // Records after a long gap can be acquired only once the start offset has passed the gap, so they are read
             // again.
             let last_sent = shared.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
@@ -225,11 +233,11 @@ impl ShareFetch {
         &self,
         groups: &Arc<ShareGroups>,
         hosted: &Arc<HostedSharePartition>,
-        next: NextRead,
+        completed: CompletedShareRead<'_>,
         records_max: i64,
-        (read, log): (Read, &[LogBatch]),
         shared: &mut SharedRecords,
     ) -> bool {
+        let CompletedShareRead { next, read, log } = completed;
         let requested =
             AcquireRequest { member: &self.member, read: next, batches: log, records_max, is_strict: self.is_strict };
         let acquired = hosted.acquire(groups, &requested);

@@ -57,7 +57,7 @@ pub struct ShareGroups {
 #[derive(Default)]
 struct ClosedConnections {
     ids: Mutex<Vec<u64>>,
-    news: Notify,
+    changed: Notify,
 }
 
 /// A guard that is dropped with its connection, and then ends the connection's share sessions.
@@ -69,7 +69,7 @@ pub struct ShareConnection {
 impl Drop for ShareConnection {
     fn drop(&mut self) {
         self.closed.ids.lock().push(self.id);
-        self.closed.news.notify_one();
+        self.closed.changed.notify_one();
     }
 }
 
@@ -254,7 +254,7 @@ impl ShareGroups {
     /// Ends the sessions of connections that close. Never returns.
     pub async fn follow_connections(self: Arc<Self>) {
         loop {
-            self.closed.news.notified().await;
+            self.closed.changed.notified().await;
             let closed = std::mem::take(&mut *self.closed.ids.lock());
             for connection in closed {
                 let members = self.sessions.lock().end_connection(connection);

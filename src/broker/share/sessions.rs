@@ -121,7 +121,7 @@ mod tests {
         ShareMemberId { group: group.into(), id: id.into() }
     }
 
-    fn ask(epoch: i32, connection: u64, added: &[i32], forgotten: &[i32]) -> ShareSessionRequest {
+    fn session_request(epoch: i32, connection: u64, added: &[i32], forgotten: &[i32]) -> ShareSessionRequest {
         let ids = |partitions: &[i32]| {
             partitions.iter().map(|partition| TopicIdPartition { topic: KafkaUuid(1), partition: *partition }).collect()
         };
@@ -136,12 +136,19 @@ mod tests {
     #[test]
     fn a_session_goes_on_with_its_next_epoch_only() {
         let mut sessions = ShareSessions::default();
-        assert_eq!(fetch(&mut sessions, "a", ask(1, 7, &[], &[])), Err(ErrorCode::ShareSessionNotFound));
-        assert_eq!(fetch(&mut sessions, "a", ask(0, 7, &[0, 1, 2], &[])), Ok(vec![0, 1, 2]));
-        assert_eq!(fetch(&mut sessions, "a", ask(2, 7, &[], &[])), Err(ErrorCode::InvalidShareSessionEpoch));
-        assert_eq!(fetch(&mut sessions, "a", ask(1, 7, &[3, 0], &[1])), Ok(vec![2, 3, 0]), "another one begins");
+        assert_eq!(fetch(&mut sessions, "a", session_request(1, 7, &[], &[])), Err(ErrorCode::ShareSessionNotFound));
+        assert_eq!(fetch(&mut sessions, "a", session_request(0, 7, &[0, 1, 2], &[])), Ok(vec![0, 1, 2]));
+        assert_eq!(
+            fetch(&mut sessions, "a", session_request(2, 7, &[], &[])),
+            Err(ErrorCode::InvalidShareSessionEpoch)
+        );
+        assert_eq!(
+            fetch(&mut sessions, "a", session_request(1, 7, &[3, 0], &[1])),
+            Ok(vec![2, 3, 0]),
+            "another one begins"
+        );
         assert_eq!(sessions.go_on(&member("g", "a"), 2, 7), Ok(()));
-        assert_eq!(fetch(&mut sessions, "a", ask(-1, 7, &[], &[])), Ok(vec![]));
+        assert_eq!(fetch(&mut sessions, "a", session_request(-1, 7, &[], &[])), Ok(vec![]));
         sessions.end(&member("g", "a"));
         assert_eq!(sessions.go_on(&member("g", "a"), -1, 7), Err(ErrorCode::ShareSessionNotFound));
     }
@@ -150,10 +157,13 @@ mod tests {
     fn sessions_are_limited_and_end_with_their_connection() {
         let mut sessions = ShareSessions::default();
         for (id, connection) in [("a", 1), ("b", 2)] {
-            assert_eq!(fetch(&mut sessions, id, ask(0, connection, &[0], &[])), Ok(vec![0]));
+            assert_eq!(fetch(&mut sessions, id, session_request(0, connection, &[0], &[])), Ok(vec![0]));
         }
-        assert_eq!(fetch(&mut sessions, "c", ask(0, 3, &[0], &[])), Err(ErrorCode::ShareSessionLimitReached));
-        assert_eq!(fetch(&mut sessions, "a", ask(0, 3, &[1], &[])), Ok(vec![1]), "it connects anew");
+        assert_eq!(
+            fetch(&mut sessions, "c", session_request(0, 3, &[0], &[])),
+            Err(ErrorCode::ShareSessionLimitReached)
+        );
+        assert_eq!(fetch(&mut sessions, "a", session_request(0, 3, &[1], &[])), Ok(vec![1]), "it connects anew");
         assert_eq!(sessions.end_connection(1), []);
         assert!(
             sessions.has_group(&"g".into()) && !sessions.has_group(&"f".into()) && !sessions.has_group(&"h".into())

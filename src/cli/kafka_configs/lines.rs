@@ -85,7 +85,7 @@ async fn exists(client: &KafkaClient, kind: ConfigEntityType, name: &str) -> Res
     Ok(names_of(client, kind).await?.iter().any(|other| other == name))
 }
 
-/// The entities of a type without quotas, in the order in which they are printed.
+/// Returns the entity names of a type that has no quotas, in the order in which they are printed.
 async fn names_of(client: &KafkaClient, kind: ConfigEntityType) -> Result<Vec<String>, String> {
     let mut names = BTreeSet::new();
     match kind {
@@ -189,12 +189,12 @@ fn scram_mechanism(key: &str) -> Option<ScramMechanism> {
     [ScramMechanism::Sha256, ScramMechanism::Sha512].into_iter().find(|mechanism| mechanism.name() == key)
 }
 
-/// The name of a quota's owner; `None` for the default.
+/// Returns the name of a quota entity, or `None` for the default entity.
 fn named(name: &str) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// As `Double.toString`: `1024.0`, `1.048576E7`.
+/// Formats a number like Java's `Double.toString`, for example `1024.0` or `1.048576E7`.
 fn java_double(number: f64) -> String {
     let is_plain = number == 0.0 || (1e-3..1e7).contains(&number.abs());
     let text = if is_plain { number.to_string() } else { format!("{number:E}") };

@@ -111,10 +111,11 @@ enum ConfigEntityType {
     Groups,
 }
 
-/// `--entity-name` and `--entity-default`, which is an empty name, in the order in which they were given.
+/// The values of `--entity-name` and `--entity-default` (an empty name), in the order in which they were given.
 struct ConfigEntityNames(Vec<String>);
 
-/// One type, or users and clients. Without a name it stands for all of its type; an empty name is the default.
+/// A single entity type, or users and clients combined. A missing name means all entities of the type, and an empty
+/// name means the default entity.
 type ConfigEntity = Vec<(ConfigEntityType, Option<String>)>;
 
 impl KafkaConfigsArgs {
@@ -132,7 +133,7 @@ impl KafkaConfigsArgs {
         })
     }
 
-    /// Never empty.
+    /// Returns the entity that the flags select. The result is never empty.
     fn entity(&self) -> Result<ConfigEntity, String> {
         use ConfigEntityType::*;
         let mut entity = self.short.entity();
@@ -167,7 +168,7 @@ impl KafkaConfigsArgs {
         Ok(entity)
     }
 
-    /// The deletions, then the values to set.
+    /// Returns the requested changes: first the deletions, then the values to set.
     fn changes(&self) -> Result<Vec<ConfigChange>, String> {
         let added = match (&self.add_config, &self.add_config_file) {
             (Some(list), _) => added_configs(list)?,
@@ -189,7 +190,8 @@ impl KafkaConfigsArgs {
 }
 
 impl ShortEntityFlags {
-    /// In the order of Kafka's tool, which names the first when it is done.
+    /// Returns the entity that the shorthand flags select, in the same order as Kafka's tool, whose completion message
+    /// names the first part.
     fn entity(&self) -> ConfigEntity {
         use ConfigEntityType::*;
         let default = |is_given: bool| is_given.then(String::new);
@@ -229,7 +231,7 @@ impl ConfigEntityType {
         }
     }
 
-    /// For a type without quotas.
+    /// Returns the config resource with this name. Valid only for an entity type that has no quotas.
     fn resource(self, name: &str) -> Result<ConfigResource, String> {
         let id = || name.parse().map(BrokerId).map_err(|_| format!("{name} is not a valid broker ID"));
         Ok(match self {
@@ -271,7 +273,7 @@ impl FromArgMatches for ConfigEntityNames {
     }
 }
 
-/// The pairs of `--add-config`. As in Kafka, all brackets are dropped from a value. The error shows none.
+/// Parses the pairs of `--add-config`. As in Kafka, all brackets are removed from a value. Errors never show a value.
 fn added_configs(list: &str) -> Result<BTreeMap<String, String>, String> {
     let pair = |(place, text): (usize, &str)| match split_outside_brackets(text, '=')[..] {
         [key, value] => Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned())),
@@ -280,7 +282,8 @@ fn added_configs(list: &str) -> Result<BTreeMap<String, String>, String> {
     split_outside_brackets(list.trim_end_matches(','), ',').into_iter().enumerate().map(pair).collect()
 }
 
-/// A separator is inside brackets if the next bracket is a closing one.
+/// Splits `text` at each separator outside brackets. A separator is inside brackets if the next bracket is a closing
+/// one.
 fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
     let mut is_inside = false;
     let parts = text.rsplit(|c: char| {

@@ -107,7 +107,7 @@ pub(super) fn coordinator(group: &str) -> Destination<'_> {
     Destination::Coordinator(CoordinatorType::Group, group)
 }
 
-/// Returns the error code of each partition in `asked`. A retriable error fails the whole response.
+/// Returns the error code of each partition in `requested`. A retriable error fails the whole response.
 pub(super) fn partition_codes<'a>(
     group: &str,
     requested: &[PartitionName],

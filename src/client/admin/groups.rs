@@ -183,7 +183,7 @@ impl KafkaClient {
     async fn coordinator_of(&self, id: &str, hidden: &[ErrorCode]) -> Result<Option<BrokerId>, ClientError> {
         let request = FindCoordinatorRequest::default().with_key(text(id));
         let coordinator = self.attempt(Destination::Any, 1..=3, &request, |response| {
-            Ok(is_told(response.error_code, id, hidden)?.then_some(BrokerId(response.node_id.0)))
+            Ok(is_visible(response.error_code, id, hidden)?.then_some(BrokerId(response.node_id.0)))
         });
         coordinator.await
     }
@@ -204,7 +204,7 @@ impl KafkaClient {
             for group in response.groups {
                 match ErrorCode::from_code(group.error_code) {
                     ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => others.push(group.group_id),
-                    _ if is_told(group.error_code, &group.group_id, hidden)? => {
+                    _ if is_visible(group.error_code, &group.group_id, hidden)? => {
                         described.push(modern_group(&group, coordinator));
                     }
                     _ => {}
@@ -223,7 +223,7 @@ impl KafkaClient {
         let request = DescribeGroupsRequest::default().with_groups(others);
         let requested = self.attempt(to, 0..=5, &request, |response| {
             for group in response.groups {
-                if is_told(group.error_code, &group.group_id, hidden)? && group.group_state.as_str() != "Dead" {
+                if is_visible(group.error_code, &group.group_id, hidden)? && group.group_state.as_str() != "Dead" {
                     described.push(classic_group(&group, coordinator));
                 }
             }
@@ -269,7 +269,7 @@ fn unless_unserved(described: Result<GroupMembership, ClientError>) -> Result<Op
 }
 
 /// Returns false for one of the `hidden` codes, and fails for any other error.
-fn is_told(code: i16, group: &str, hidden: &[ErrorCode]) -> Result<bool, Refusal> {
+fn is_visible(code: i16, group: &str, hidden: &[ErrorCode]) -> Result<bool, Refusal> {
     if hidden.contains(&ErrorCode::from_code(code)) {
         return Ok(false);
     }

@@ -21,14 +21,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 impl KafkaClient {
     /// Sends the request to one broker, with this client's retry policy.
     pub async fn ask<I: AdminRequest>(&self, to: Destination<'_>, request: &I) -> Result<I::Answer, ClientError> {
-        let body = question(request)?;
+        let body = encode_request(request)?;
         self.retry(|| self.send_once::<I>(to, body.clone())).await
     }
 
     /// Sends the request to all live brokers concurrently, without retries. A broker that fails or takes more than 3
     /// seconds is listed as `silent`. The call fails only if no broker responds.
     pub async fn ask_all<I: AdminRequest>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
-        let body = question(request)?;
+        let body = encode_request(request)?;
         self.gather(|node| self.query_briefly::<I>(node, body.clone())).await
     }
 
@@ -74,7 +74,7 @@ impl KafkaClient {
             let failure = PeerFailed::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
             ClientError::NoResponse { broker: broker.clone(), api: ADMIN_API, failure }
         };
-        let response = self.negotiator.inquire(&broker, body, self.request_timeout).await;
+        let response = self.negotiator.send_admin_request(&broker, body, self.request_timeout).await;
         let reply = response.and_then(|response| {
             let (head, rest) = ResponseHead::split(&response).ok_or_else(|| unreadable("the response is too short"))?;
             if head.error_code == 0 {
@@ -94,7 +94,7 @@ impl KafkaClient {
     }
 }
 
-pub(super) fn question<I: AdminRequest>(request: &I) -> Result<Bytes, ClientError> {
+pub(super) fn encode_request<I: AdminRequest>(request: &I) -> Result<Bytes, ClientError> {
     let json = serde_json::to_vec(request).map_err(|why| ClientError::Invalid(why.to_string()))?;
     Ok(join_request(I::NAME, &json).into())
 }

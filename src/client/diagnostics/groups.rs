@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::asking::question;
+use super::asking::encode_request;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
@@ -48,7 +48,7 @@ pub async fn lag_history(client: &KafkaClient, group: &str) -> Result<Vec<(i64, 
     client.ask(coordinator, &LagHistoryRequest { group: group.to_owned() }).await
 }
 
-/// Returns the range `rows` of the list that `inquiry` selects and sorts. The brokers send no rows beyond the range,
+/// Returns the range `rows` of the list that `request` selects and sorts. The brokers send no rows beyond the range,
 /// and send earlier rows in pages.
 pub async fn group_rows(
     client: &KafkaClient,
@@ -78,9 +78,9 @@ pub async fn group_rows(
 
 /// Requests one page from a broker. A broker that predates pagination sends its whole list.
 async fn page_of(client: &KafkaClient, node: BrokerId, request: &GroupPageRequest) -> Result<GroupPage, ClientError> {
-    match client.query_briefly::<GroupPageRequest>(node, question(request)?).await {
+    match client.query_briefly::<GroupPageRequest>(node, encode_request(request)?).await {
         Err(error) if error.lacks_facts() => {
-            let all = question(&ListGroupOverviews { topic: request.topic.clone() })?;
+            let all = encode_request(&ListGroupOverviews { topic: request.topic.clone() })?;
             let all = client.query_briefly::<ListGroupOverviews>(node, all).await?;
             let mut page = GroupPage { is_loading: all.is_loading || all.left_out > 0, ..GroupPage::default() };
             page.add(request, all.groups);

@@ -60,7 +60,7 @@ impl KafkaClient {
     }
 }
 
-/// All jobs that `asked` selects, archived ones included, page by page. An older broker returns every job.
+/// All jobs that `requested` selects, archived ones included, page by page. An older broker returns every job.
 pub async fn all_jobs(client: &KafkaClient, mut requested: JobPageRequest) -> Result<JobList, ClientError> {
     let mut list = JobList::default();
     loop {

@@ -34,12 +34,12 @@ impl KafkaClient {
             found.survey = survey(&cluster.brokers, &self.describe_topics(None, false).await?);
         }
         if found.source == StatusSource::AdminApi {
-            let answering = found.replies.iter().filter(|(_, reply)| matches!(reply, NodeReply::WithoutFacts));
-            let answering: Vec<_> = answering.map(|(node, _)| BrokerId(*node)).collect();
-            let disks = join_all(answering.iter().map(|node| once.disks_of(*node)));
-            let through = answering.first().copied().map_or(Destination::Any, Destination::Node);
+            let responding = found.replies.iter().filter(|(_, reply)| matches!(reply, NodeReply::WithoutDiagnostics));
+            let responding: Vec<_> = responding.map(|(node, _)| BrokerId(*node)).collect();
+            let disks = join_all(responding.iter().map(|node| once.disks_of(*node)));
+            let through = responding.first().copied().map_or(Destination::Any, Destination::Node);
             let (disks, quorum) = join(disks, once.describe_quorum(through)).await;
-            found.disks = answering.iter().map(|node| node.0).zip(disks).collect();
+            found.disks = responding.iter().map(|node| node.0).zip(disks).collect();
             match quorum {
                 Ok(quorum) => found.quorum = Some(quorum.facts),
                 Err(error) => found.lost_quorum = is_retriable(error.code()).then(|| error.into()),
@@ -54,9 +54,9 @@ impl KafkaClient {
 
     async fn reply_of(&self, node: BrokerId, requested: &NodeStatusRequest) -> NodeReply {
         match self.env().timeout(RESPONSE_TIMEOUT, self.ask(Destination::Node(node), requested)).await {
-            Some(Ok(Some(report))) => NodeReply::Facts(Box::new(report)),
+            Some(Ok(Some(report))) => NodeReply::Diagnostics(Box::new(report)),
             Some(Ok(None)) => NodeReply::NotAllowed,
-            Some(Err(error)) if error.lacks_facts() => NodeReply::WithoutFacts,
+            Some(Err(error)) if error.lacks_facts() => NodeReply::WithoutDiagnostics,
             Some(Err(error)) => NodeReply::Silent(error.into()),
             None => NodeReply::Silent(format!("no response within {} seconds", RESPONSE_TIMEOUT.as_secs())),
         }

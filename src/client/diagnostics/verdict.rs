@@ -47,8 +47,8 @@ pub enum StatusSource {
 
 /// A live broker's response to the status request.
 pub(super) enum NodeReply {
-    Facts(Box<NodeReport>),
-    WithoutFacts,
+    Diagnostics(Box<NodeReport>),
+    WithoutDiagnostics,
     NotAllowed,
     Silent(String),
 }
@@ -76,7 +76,9 @@ impl ClusterFindings {
         let disks = reports().map(|(node, report)| (node, report.own.disks.clone())).collect();
         let source = match survey {
             Some(_) => StatusSource::Facts,
-            None if replies.values().any(|reply| matches!(reply, NodeReply::WithoutFacts)) => StatusSource::AdminApi,
+            None if replies.values().any(|reply| matches!(reply, NodeReply::WithoutDiagnostics)) => {
+                StatusSource::AdminApi
+            }
             None => StatusSource::Metadata,
         };
         let survey = survey.unwrap_or_default();
@@ -150,7 +152,7 @@ impl ClusterFindings {
 
 impl NodeReply {
     fn report(&self) -> Option<&NodeReport> {
-        if let NodeReply::Facts(report) = self { Some(report) } else { None }
+        if let NodeReply::Diagnostics(report) = self { Some(report) } else { None }
     }
 }
 
@@ -183,7 +185,11 @@ mod tests {
                 ..NodeReport::default()
             };
             change(node, &mut report);
-            if silent.contains(&node) { NodeReply::Silent("refused".into()) } else { NodeReply::Facts(report.into()) }
+            if silent.contains(&node) {
+                NodeReply::Silent("refused".into())
+            } else {
+                NodeReply::Diagnostics(report.into())
+            }
         };
         ClusterFindings::of("id".into(), (1..=3).map(|node| (node, reply(node))).collect()).judge(true)
     }

@@ -40,7 +40,7 @@ async fn show(visit: Visit) -> PageOutcome {
         (figures(&visit, &status))
         div { @if let Some(text) = pending { (banner(Tone::Plain, "Upgrade in progress", html! { p { (text) } })) } }
         div { (tier_parts::of_cluster(&tier)) }
-        div { @if status.source == StatusSource::Metadata { (without_facts(&visit)) } }
+        div { @if status.source == StatusSource::Metadata { (without_diagnostics(&visit)) } }
         div { @if status.topics == 0 && status.source == StatusSource::Facts { (first_steps(&visit, &status)) } }
         div.charts { (graphs(&status.history)) }
         (overview_tables::all(&visit, &status, upgrade.as_ref()))
@@ -113,7 +113,7 @@ fn figures(visit: &Visit, status: &ClusterStatus) -> Markup {
     }
 }
 
-fn without_facts(visit: &Visit) -> Markup {
+fn without_diagnostics(visit: &Visit) -> Markup {
     if visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         return banner(Tone::Plain, "No node reported its status. Showing cluster metadata only", html! {});
     }

@@ -27,7 +27,7 @@ impl ClassicUpdate {
     pub(super) fn into_decision(self) -> Decision<GroupShard> {
         let group = Group::Classic(self.group);
         let next = Some(SoftGroup { id: self.id, was: self.was, group, now: self.now, notes: self.notes });
-        Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
+        Decision { records: self.records, next, answers: self.responses, timers: self.timers, ..Decision::nothing() }
     }
 }
 
@@ -41,7 +41,7 @@ where
         let next = match self.downgraded {
             Some(classic) => {
                 self.records.extend(classic.records);
-                self.answers.extend(classic.answers);
+                self.responses.extend(classic.responses);
                 self.timers.extend(classic.timers);
                 Some(Group::Classic(classic.group))
             }
@@ -57,12 +57,12 @@ where
             now,
             notes,
         });
-        Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
+        Decision { records: self.records, next, answers: self.responses, timers: self.timers, ..Decision::nothing() }
     }
 
     /// Responds to one request, and returns the decision that applies the changes.
-    pub(super) fn answer(mut self, id: RequestId, response: Result<GroupResponse, ErrorCode>) -> Decision<GroupShard> {
-        self.answers.push((id, response));
+    pub(super) fn respond(mut self, id: RequestId, response: Result<GroupResponse, ErrorCode>) -> Decision<GroupShard> {
+        self.responses.push((id, response));
         self.into_decision()
     }
 }
@@ -79,7 +79,7 @@ where
 {
     let changed = update.and_then(|mut update| change(&mut update).map(|outcome| (update, outcome)));
     match changed {
-        Ok((update, outcome)) => update.answer(id, Ok(response(Ok(outcome)))),
+        Ok((update, outcome)) => update.respond(id, Ok(response(Ok(outcome)))),
         Err(refused) => Decision::answer(id, response(Err(refused))),
     }
 }

@@ -87,7 +87,7 @@ impl ClassicUpdate {
         };
         if is_current {
             let joined = self.joined(&request.member_id);
-            self.answers.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
+            self.responses.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             return;
         }
         let member_id = request.member_id.clone();
@@ -152,7 +152,7 @@ impl ClassicUpdate {
                     joined.leader = old_leader.unwrap_or_default();
                     joined.members = Vec::new();
                 }
-                self.answers.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
+                self.responses.push((id, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             }
             // The leader may already be computing an assignment for the old id.
             ClassicPhase::Stable | ClassicPhase::CompletingRebalance => self.prepare_rebalance(),
@@ -182,7 +182,7 @@ impl ClassicUpdate {
             self.refuse_join(parked, ErrorCode::FencedInstanceId, old_id);
         }
         if let Some(parked) = syncing {
-            self.answers.push((parked, Err(ErrorCode::FencedInstanceId)));
+            self.responses.push((parked, Err(ErrorCode::FencedInstanceId)));
         }
         self.timers.push(TimerChange::Cancel(GroupTimer::Session(self.id.clone(), old_id.clone())));
     }

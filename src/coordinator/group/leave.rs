@@ -22,7 +22,7 @@ impl ClassicUpdate {
             };
             left.push(Left { member_id: leaving.member_id, instance_id: leaving.instance_id, code });
         }
-        self.answers.push((id, Ok(GroupResponse::LeaveGroup(left))));
+        self.responses.push((id, Ok(GroupResponse::LeaveGroup(left))));
         if self.group.members.len() < members_before {
             self.rebalance();
         } else {

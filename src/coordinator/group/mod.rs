@@ -220,7 +220,7 @@ impl GroupShard {
             return update.into_decision();
         }
         let joined = update.join(&request);
-        update.answer(id, Ok(GroupResponse::JoinGroup(joined)))
+        update.respond(id, Ok(GroupResponse::JoinGroup(joined)))
     }
 
     fn join(&self, context: &DecisionContext<'_>, request: JoinGroup, id: RequestId) -> Decision<GroupShard> {
@@ -255,7 +255,7 @@ impl GroupShard {
     fn sync(&self, context: &DecisionContext<'_>, request: SyncGroup, id: RequestId) -> Decision<GroupShard> {
         if let Some(mut update) = self.consumer(context, &request.group) {
             let synced = update.sync(&request);
-            return update.answer(id, synced.map(GroupResponse::SyncGroup));
+            return update.respond(id, synced.map(GroupResponse::SyncGroup));
         }
         let group = self.classic(&request.group).ok_or(ErrorCode::UnknownMemberId);
         if let Err(code) = group.and_then(|group| group.check_sync(&request)) {
@@ -269,7 +269,7 @@ impl GroupShard {
     fn heartbeat(&self, context: &DecisionContext<'_>, request: GroupHeartbeat, id: RequestId) -> Decision<GroupShard> {
         if let Some(mut update) = self.consumer(context, &request.group) {
             let alive = update.classic_heartbeat(&request);
-            return update.answer(id, alive.map(GroupResponse::GroupHeartbeat));
+            return update.respond(id, alive.map(GroupResponse::GroupHeartbeat));
         }
         let group = self.classic(&request.group).ok_or(ErrorCode::UnknownMemberId);
         let (outcome, member) = match group.and_then(|group| Ok((group.heartbeat(), group.check_heartbeat(&request)?)))
@@ -285,7 +285,7 @@ impl GroupShard {
     fn leave(&self, context: &DecisionContext<'_>, request: LeaveGroup, id: RequestId) -> Decision<GroupShard> {
         if let Some(mut update) = self.consumer(context, &request.group) {
             let left = update.leave_group(request);
-            return update.answer(id, Ok(GroupResponse::LeaveGroup(left)));
+            return update.respond(id, Ok(GroupResponse::LeaveGroup(left)));
         }
         if self.is_foreign(&request.group) {
             let refused = |leaving: Leaving| {

@@ -38,7 +38,7 @@ pub(super) fn is_blank(name: &str) -> bool {
 /// The part of a group that depends on its type.
 pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     /// The metadata that a member reports about itself.
-    type Facts: Clone + Eq + Debug;
+    type Metadata: Clone + Eq + Debug;
     /// What a member has been assigned so far.
     type Progress: Clone + Eq + Debug;
     /// A member's target assignment.
@@ -53,7 +53,7 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     /// The state of a group that has members.
     fn state(group: &ModernGroup<Self>) -> GroupState;
 
-    fn member_record(key: MemberKey, facts: Option<Self::Facts>) -> GroupRecord;
+    fn member_record(key: MemberKey, metadata: Option<Self::Metadata>) -> GroupRecord;
     fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord;
     fn target_record(key: MemberKey, target: Option<&Self::Target>) -> GroupRecord;
     fn target_epoch_record(id: GroupId, value: Option<TargetEpochValue>) -> GroupRecord;
@@ -66,17 +66,17 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     fn session_timeout_ms(member: &MemberOf<Self>, settings: &GroupSettings) -> i32;
 
     /// The client id and the host of a member.
-    fn client(facts: &Self::Facts) -> (&Arc<str>, &Arc<str>);
+    fn client(metadata: &Self::Metadata) -> (&Arc<str>, &Arc<str>);
     /// How many partitions or active tasks the next target of a member adds.
     fn gained(before: &Self::Target, next: &Self::Target) -> usize;
 
     /// The maximum time between two polls of a member; -1 if it does not specify one.
-    fn rebalance_timeout_ms(_facts: &Self::Facts) -> i32 {
+    fn rebalance_timeout_ms(_metadata: &Self::Metadata) -> i32 {
         -1
     }
 
     /// True for a member whose client may stop sending heartbeats when its application does not poll.
-    fn may_fall_silent(_facts: &Self::Facts) -> bool {
+    fn may_fall_silent(_metadata: &Self::Metadata) -> bool {
         false
     }
 
@@ -86,7 +86,7 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     }
 
     /// The instance id of a static member.
-    fn instance(_facts: &Self::Facts) -> Option<&InstanceId> {
+    fn instance(_metadata: &Self::Metadata) -> Option<&InstanceId> {
         None
     }
 
@@ -100,12 +100,12 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct ModernMember<Facts, Progress> {
-    pub(super) facts: Arc<Facts>,
+pub(super) struct ModernMember<Metadata, Progress> {
+    pub(super) metadata: Arc<Metadata>,
     pub(super) progress: Arc<Progress>,
 }
 
-pub(super) type MemberOf<K> = ModernMember<<K as GroupKind>::Facts, <K as GroupKind>::Progress>;
+pub(super) type MemberOf<K> = ModernMember<<K as GroupKind>::Metadata, <K as GroupKind>::Progress>;
 
 /// A group in which the coordinator computes the assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -117,7 +117,7 @@ pub(super) struct ModernGroup<K: GroupKind> {
     pub(super) assignment_epoch: i32,
     /// When the targets were computed; 0 if the next computation does not have to wait.
     assigned_ms: WallMillis,
-    pub(super) members: OrdMap<MemberId, ModernMember<K::Facts, K::Progress>>,
+    pub(super) members: OrdMap<MemberId, ModernMember<K::Metadata, K::Progress>>,
     pub(super) targets: OrdMap<MemberId, Arc<K::Target>>,
     pub(super) instances: OrdMap<InstanceId, MemberId>,
     pub(super) own: K,
@@ -162,8 +162,8 @@ impl<K: GroupKind> ModernGroup<K> {
     }
 
     pub(super) fn label(&self, member_id: &MemberId) -> Option<MemberLabel> {
-        let facts = &self.members.get(member_id)?.facts;
-        Some(MemberLabel::new(member_id, K::instance(facts), K::client(facts)))
+        let metadata = &self.members.get(member_id)?.metadata;
+        Some(MemberLabel::new(member_id, K::instance(metadata), K::client(metadata)))
     }
 
     /// True if every member has the epoch of the group.
@@ -209,17 +209,17 @@ impl<K: GroupKind> ModernGroup<K> {
     }
 
     /// Replays the record of a member.
-    pub(super) fn put_facts(&mut self, member_id: &MemberId, facts: Option<&K::Facts>) {
-        if let Some(instance) = self.members.get(member_id).and_then(|member| K::instance(&member.facts))
+    pub(super) fn put_metadata(&mut self, member_id: &MemberId, metadata: Option<&K::Metadata>) {
+        if let Some(instance) = self.members.get(member_id).and_then(|member| K::instance(&member.metadata))
             && self.instances.get(instance) == Some(member_id)
         {
             self.instances.remove(instance);
         }
-        let Some(facts) = facts else { return drop(self.members.remove(member_id)) };
-        if let Some(instance) = K::instance(facts) {
+        let Some(metadata) = metadata else { return drop(self.members.remove(member_id)) };
+        if let Some(instance) = K::instance(metadata) {
             self.instances.insert(instance.clone(), member_id.clone());
         }
-        self.members.entry(member_id.clone()).or_insert_with(K::new_member).facts = Arc::new(facts.clone());
+        self.members.entry(member_id.clone()).or_insert_with(K::new_member).metadata = Arc::new(metadata.clone());
     }
 
     /// Replays the assignment of a member, whose own record may come later in the journal.

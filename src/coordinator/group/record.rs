@@ -444,7 +444,8 @@ mod tests {
             commit_ms in any::<i64>(),
             id in any::<u128>(),
         ) {
-            let (metadata, topic_id) = (metadata.as_str().into(), KafkaUuid(id));
+            let metadata = metadata.as_str().into();
+            let topic_id = KafkaUuid(id);
             let value = OffsetValue { offset, leader_epoch, metadata, commit_ms, expire_ms: None, topic_id };
             let record = GroupRecord::Offset(offset_key(), Some(value));
             let (key, value) = record.encode();

@@ -56,11 +56,11 @@ impl ClassicUpdate {
         if self.group.phase == ClassicPhase::CompletingRebalance {
             let earlier = self.group.members.change(&request.member_id, |member| member.syncing.replace(id));
             if let Some(earlier) = earlier.flatten() {
-                self.answers.push((earlier, Err(ErrorCode::RebalanceInProgress)));
+                self.responses.push((earlier, Err(ErrorCode::RebalanceInProgress)));
             }
         } else if let Some(member) = self.group.members.get(&request.member_id) {
             let assignment = member.assignment.clone();
-            self.answers.push((id, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
+            self.responses.push((id, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
         }
         self.group.unsynced.remove(&request.member_id);
         if self.group.unsynced.is_empty() {
@@ -88,7 +88,7 @@ impl ClassicUpdate {
         for member_id in member_ids {
             let waits = |member: &mut ClassicMember| Some((member.syncing.take()?, member.assignment.clone()));
             let Some((parked, assignment)) = self.group.members.change(&member_id, waits).flatten() else { continue };
-            self.answers.push((parked, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
+            self.responses.push((parked, Ok(GroupResponse::SyncGroup(self.synced(assignment)))));
             // The member's session timer may have fired without effect while it was waiting.
             self.set_session_timer(&member_id);
         }

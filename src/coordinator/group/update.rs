@@ -31,7 +31,7 @@ pub(super) struct ClassicUpdate {
     /// The group as it will be after the update.
     pub(super) group: ClassicGroup,
     pub(super) records: Vec<GroupRecord>,
-    pub(super) answers: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
+    pub(super) responses: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
     pub(super) timers: Vec<TimerChange<GroupTimer>>,
     pub(super) notes: RebalanceNotes,
 }
@@ -44,7 +44,7 @@ impl ClassicUpdate {
         let records = Vec::new();
         let responses = Vec::new();
         let timers = Vec::new();
-        ClassicUpdate { id, was, now, limits, group, records, answers: responses, timers, notes }
+        ClassicUpdate { id, was, now, limits, group, records, responses, timers, notes }
     }
 
     /// Records an event of a current member in the rebalance history.
@@ -162,7 +162,7 @@ impl ClassicUpdate {
             };
             if let Some(parked) = self.group.members.change(&member_id, answered).flatten() {
                 let joined = self.joined(&member_id);
-                self.answers.push((parked, Ok(GroupResponse::JoinGroup(Ok(joined)))));
+                self.responses.push((parked, Ok(GroupResponse::JoinGroup(Ok(joined)))));
             }
             self.set_session_timer(&member_id);
             self.group.unsynced.insert(member_id);
@@ -189,7 +189,7 @@ impl ClassicUpdate {
                 member.syncing.take()
             };
             if let Some(parked) = self.group.members.change(&member_id, abandoned).flatten() {
-                self.answers.push((parked, Err(ErrorCode::RebalanceInProgress)));
+                self.responses.push((parked, Err(ErrorCode::RebalanceInProgress)));
                 self.set_session_timer(&member_id);
             }
         }
@@ -211,7 +211,7 @@ impl ClassicUpdate {
             self.refuse_join(parked, ErrorCode::UnknownMemberId, "");
         }
         if let Some(parked) = member.syncing {
-            self.answers.push((parked, Err(ErrorCode::UnknownMemberId)));
+            self.responses.push((parked, Err(ErrorCode::UnknownMemberId)));
         }
         self.timers.push(TimerChange::Cancel(GroupTimer::Session(self.id.clone(), member_id)));
     }
@@ -240,7 +240,7 @@ impl ClassicUpdate {
     /// Responds to a join with an error.
     pub(super) fn refuse_join(&mut self, id: RequestId, code: ErrorCode, member_id: &str) {
         let refused = JoinRefused { code, member_id: Arc::from(member_id) };
-        self.answers.push((id, Ok(GroupResponse::JoinGroup(Err(refused)))));
+        self.responses.push((id, Ok(GroupResponse::JoinGroup(Err(refused)))));
     }
 
     /// Restarts the member's session timer.

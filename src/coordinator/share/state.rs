@@ -132,7 +132,8 @@ mod tests {
             updates in prop::collection::vec(update(), 1..6),
             turn in 0usize..6,
         ) {
-            let (mut state, mut other) = (new(), new());
+            let mut state = new();
+            let mut other = new();
             updates.iter().for_each(|update| state.apply(update));
             let turned = updates.iter().cycle().skip(turn).take(2 * updates.len());
             turned.for_each(|update| other.apply(update));

@@ -52,7 +52,7 @@ pub struct TransactionShard {
     /// Prepared transactions that were not handed out yet.
     unsent: BTreeSet<TransactionalId>,
     /// The [`NextPrepared`] request that is waiting.
-    asking: Option<RequestId>,
+    waiting_request: Option<RequestId>,
     /// The sum of the lengths of the keys of `ids`.
     name_bytes: usize,
 }
@@ -230,11 +230,11 @@ impl TransactionShard {
 
     /// Responds to the request that is waiting for prepared transactions, if there is one.
     fn hand_out(&self, decision: &mut Decision<TransactionShard>, prepared: Vec<PreparedTransaction>) {
-        let Some(asking) = self.asking.filter(|_| !prepared.is_empty()) else { return };
+        let Some(waiting) = self.waiting_request.filter(|_| !prepared.is_empty()) else { return };
         let ids = prepared.iter().map(|transaction| transaction.id.clone()).collect();
         let soft = [SoftTransactionChange::Asking(None), SoftTransactionChange::HandedOut(ids)];
         decision.next.get_or_insert_default().extend(soft);
-        decision.answers.push((asking, Ok(TransactionResponse::NextPrepared(prepared))));
+        decision.answers.push((waiting, Ok(TransactionResponse::NextPrepared(prepared))));
     }
 
     fn next_prepared(&self, request: &NextPrepared, id: RequestId) -> Decision<TransactionShard> {
@@ -247,7 +247,7 @@ impl TransactionShard {
             false => wanted.map(|(id, entry)| PreparedTransaction::new(id, &entry.value)).collect(),
         };
         // An earlier waiting request is replaced, and gets an empty response.
-        let replaced = self.asking.map(|earlier| (earlier, Ok(TransactionResponse::NextPrepared(Vec::new()))));
+        let replaced = self.waiting_request.map(|earlier| (earlier, Ok(TransactionResponse::NextPrepared(Vec::new()))));
         let mut decision = Decision { answers: replaced.into_iter().collect(), ..Decision::nothing() };
         if prepared.is_empty() {
             decision.next = Some(vec![SoftTransactionChange::Asking(Some(id))]);
@@ -438,7 +438,7 @@ impl Shard for TransactionShard {
     fn adopt(&mut self, changes: Vec<SoftTransactionChange>) {
         for change in changes {
             match change {
-                SoftTransactionChange::Asking(asking) => self.asking = asking,
+                SoftTransactionChange::Asking(request) => self.waiting_request = request,
                 SoftTransactionChange::HandedOut(ids) => ids.iter().for_each(|id| _ = self.unsent.remove(id)),
                 SoftTransactionChange::RaisedEpoch(id, epoch) => {
                     self.ids.entry(id).and_modify(|entry| entry.raised_epoch = epoch);

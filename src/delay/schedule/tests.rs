@@ -71,7 +71,7 @@ impl Model {
     fn scan(&mut self, count: usize) {
         let batches = self.batches_from(self.schedule.scanned(), count);
         let next = batches.last().map_or(self.records.len() as Offset, |(header, _)| header.next_offset() + 1);
-        self.schedule.scan((&batches, next), self.delay_ms, self.now_ms).unwrap();
+        self.schedule.scan(&batches, next, self.delay_ms, self.now_ms).unwrap();
     }
 
     fn deliver(&mut self, records_max: usize) {

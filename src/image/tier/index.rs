@@ -1,4 +1,4 @@
-//! The image's summary of the part of the manifest that is stored in the bucket (decision 36).
+//! The image's summary of the part of the manifest that is stored in the bucket (decision 29).
 //!
 //! An *index* is an object that lists some packs and all their live runs. Indexes are numbered in order of creation,
 //! and hold the oldest runs of each tiered log, which are called its *span*.
@@ -85,7 +85,7 @@ pub enum IndexRecord {
     /// Sets a tiered log's start offset and span. The runs that the span covers are removed from the image.
     Span { id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>> },
     /// A pack in the image was searched, and holds nothing that a job up to this ID erases.
-    PackSearched { id: PackId, order: u32 },
+    PackSearched { id: PackId, job: u32 },
 }
 
 impl FirstRun {
@@ -188,7 +188,7 @@ impl IndexRecord {
                 out.i64(*start);
                 out.optional(span.as_deref(), put_span);
             }
-            IndexRecord::PackSearched { id, order: job } => {
+            IndexRecord::PackSearched { id, job } => {
                 out.u8(3);
                 out.uuid(*id);
                 out.u32(*job);
@@ -204,7 +204,7 @@ impl IndexRecord {
                 start: fields.i64()?,
                 span: fields.optional(take_span)?.map(Arc::new),
             },
-            3 => IndexRecord::PackSearched { id: fields.uuid()?, order: fields.u32()? },
+            3 => IndexRecord::PackSearched { id: fields.uuid()?, job: fields.u32()? },
             _ => {
                 return Err(MalformedMetadata(
                     "a tiered storage index entry has an unknown type: it was written by a newer release",

@@ -11,7 +11,8 @@ use ottla_image::settings::SettingMap;
 /// already exists in `current` is tolerated, so that it does not block other changes.
 pub(super) fn check_delay_settings(
     image: &ClusterImage,
-    (name, partitions): (&str, usize),
+    name: &str,
+    partitions: usize,
     current: &SettingMap,
     next: &SettingMap,
 ) -> Result<(), ApiError> {

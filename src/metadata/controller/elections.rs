@@ -112,7 +112,7 @@ impl ControllerRequest for ElectLeaders {
         let partitions = self.partitions.unwrap_or_else(|| every_partition(round));
         let mut responses = Vec::with_capacity(if all { 0 } else { partitions.len() });
         for (topic, index) in partitions {
-            let outcome = elect(round, (&topic, index), self.election, !all);
+            let outcome = elect(round, &topic, index, self.election, !all);
             if !(all && outcome.as_ref().is_err_and(|why| why.code == ErrorCode::ElectionNotNeeded)) {
                 responses.push((topic, index, outcome));
             }
@@ -133,7 +133,8 @@ fn every_partition(round: &Round) -> Vec<(String, PartitionIndex)> {
 /// explicitly.
 fn elect(
     round: &mut Round,
-    (name, index): (&str, PartitionIndex),
+    name: &str,
+    index: PartitionIndex,
     election: Election,
     is_named: bool,
 ) -> Result<(), ApiError> {

@@ -94,7 +94,7 @@ impl ControllerRequest for ManifestChange {
             ManifestChange::Tally(counts) => tally(image, counts),
             ManifestChange::Searched(packs) => {
                 let is_changed = |(id, job): &(PackId, u32)| image.tier.pack(*id).is_some_and(|it| it.order < *job);
-                let record = |(id, job)| ClusterRecord::TierIndex(IndexRecord::PackSearched { id, order: job });
+                let record = |(id, job)| ClusterRecord::TierIndex(IndexRecord::PackSearched { id, job });
                 packs.into_iter().filter(is_changed).map(record).collect()
             }
             ManifestChange::Index(commit) => commit_index(image, *commit).map_err(refused)?,

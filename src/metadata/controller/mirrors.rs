@@ -118,7 +118,7 @@ impl ControllerRequest for ChangeMirror {
         match change {
             MirrorChange::Define { source, cluster_id, is_new } => of.define(known, source, cluster_id, is_new)?,
             MirrorChange::Start(patterns) => of.start(patterns)?,
-            MirrorChange::Order { topics, state, is_forced } => return of.order(topics, state, is_forced),
+            MirrorChange::Order { topics, state, is_forced } => return of.set_state(topics, state, is_forced),
             MirrorChange::Recover(topics) => return of.recover(topics, fresh_id, now_ms),
             MirrorChange::Delete => of.delete()?,
             MirrorChange::Adopt(topics) => return Ok(of.adopt(topics, fresh_id, now_ms)),
@@ -180,7 +180,7 @@ impl MirrorRound<'_> {
         Ok(())
     }
 
-    fn order(
+    fn set_state(
         &mut self,
         topics: Option<Vec<String>>,
         state: MirrorState,
@@ -242,7 +242,7 @@ impl MirrorRound<'_> {
         let removal = MetadataRecord::RemoveTopic { id: topic.id };
         self.round.accept(vec![removal, MirroredTopic::record(&source.name, None)]);
         // If the creation is rejected, the topic is later rediscovered on the source.
-        let records = self.creation(&source, (note.state, note.is_forced), fresh_id, now_ms).unwrap_or_default();
+        let records = self.creation(&source, note.state, note.is_forced, fresh_id, now_ms).unwrap_or_default();
         self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect());
         let Some(topic) = self.round.image().topics.by_name(&source.name).map(|topic| topic.id.0) else { return };
         // The source may still have what was erased here.
@@ -291,7 +291,7 @@ impl MirrorRound<'_> {
             let records = match MirroredTopic::named(self.round.image(), &source.name) {
                 Some(note) if note.mirror == self.name => self.growth(&source, &note),
                 _ if self.definition.started.is_empty() => continue,
-                _ => self.creation(&source, (self.definition.state, self.definition.is_forced), fresh_id, now_ms),
+                _ => self.creation(&source, self.definition.state, self.definition.is_forced, fresh_id, now_ms),
             };
             let records = records.map(|records| records.into_iter().map(|it| ahead_of(&source, it)).collect());
             if let Err(why) = records.and_then(|records| self.round.gated(|round| round.accept(records))) {
@@ -304,7 +304,8 @@ impl MirrorRound<'_> {
     fn creation(
         &self,
         source: &SourceTopic,
-        (state, is_forced): (MirrorState, bool),
+        state: MirrorState,
+        is_forced: bool,
         fresh_id: TopicId,
         now_ms: WallMillis,
     ) -> Result<Vec<MetadataRecord>, ApiError> {

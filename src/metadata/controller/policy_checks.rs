@@ -57,7 +57,8 @@ pub(super) fn check_replicas(
 /// Checks changing the settings of a resource from `current` to `next`.
 pub(super) fn check_settings(
     round: &Round,
-    (kind, name): (ResourceKind, &str),
+    kind: ResourceKind,
+    name: &str,
     current: &SettingMap,
     next: &SettingMap,
 ) -> Result<(), ApiError> {

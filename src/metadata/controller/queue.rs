@@ -20,17 +20,17 @@ pub trait Queued: Send {
 
 struct QueuedChange<R: ControllerRequest> {
     request: Option<R>,
-    answer: Option<Result<R::Answer, ApiError>>,
+    response: Option<Result<R::Answer, ApiError>>,
     reply: oneshot::Sender<Result<R::Answer, ApiError>>,
 }
 
 impl<R: ControllerRequest> Queued for QueuedChange<R> {
     fn decide(&mut self, round: &mut Round) {
-        self.answer = self.request.take().map(|request| round.gated(|round| request.decide(round)));
+        self.response = self.request.take().map(|request| round.gated(|round| request.decide(round)));
     }
 
     fn release(self: Box<Self>, outcome: Result<(), ApiError>) {
-        let QueuedChange { answer: response, reply, .. } = *self;
+        let QueuedChange { response, reply, .. } = *self;
         // The sender may have stopped waiting.
         let _ = reply.send(outcome.and_then(|()| response.ok_or_else(not_controller)?));
     }
@@ -53,7 +53,7 @@ impl RequestQueue {
     /// Submits a request and waits until the round that decides it has been applied.
     pub async fn request<R: ControllerRequest>(&self, request: R) -> Result<R::Answer, ApiError> {
         let (reply, response) = oneshot::channel();
-        let queued = Box::new(QueuedChange { request: Some(request), answer: None, reply });
+        let queued = Box::new(QueuedChange { request: Some(request), response: None, reply });
         self.queue.send(queued).await.map_err(|_| not_controller())?;
         response.await.map_err(|_| not_controller())?
     }

@@ -238,8 +238,8 @@ mod tests {
         ClusterImage::default().replay(&std::iter::once(claim(1)).chain(brokers).collect::<Vec<_>>())
     }
 
-    fn note(sessions: &Sessions, image: &ClusterImage, (id, epoch, applied): (i32, i64, Offset), now: Instant) {
-        sessions.note_heartbeat(image, &Heartbeat::of(BrokerId(id), epoch, applied), Some(id as u64), now);
+    fn note(sessions: &Sessions, image: &ClusterImage, heartbeat: &Heartbeat, now: Instant) {
+        sessions.note_heartbeat(image, heartbeat, Some(heartbeat.id.0 as u64), now);
     }
 
     fn expired(sessions: &Sessions, image: &ClusterImage, now: Instant) -> Option<i32> {
@@ -253,12 +253,12 @@ mod tests {
         let start = Env::real().now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         assert_eq!(expired(&sessions, &image, at(0)), None);
-        note(&sessions, &image, (1, 0, 5), at(4));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(1), 0, 5), at(4));
         assert_eq!(expired(&sessions, &image, at(9)), None);
         assert_eq!(expired(&sessions, &image, at(10)), Some(2));
         assert_eq!(expired(&sessions, &image, at(14)), Some(1), "one at a time, in the order of ids");
-        note(&sessions, &image, (2, 7, 5), at(14));
-        note(&sessions, &image, (1, 0, 5), at(14));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(2), 7, 5), at(14));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(1), 0, 5), at(14));
         assert_eq!(expired(&sessions, &image, at(15)), Some(2), "that was another epoch of it");
         let next = image.replay(&[claim(2)]);
         assert_eq!(expired(&sessions, &next, at(20)), None, "a new controller has received no heartbeat yet");
@@ -272,7 +272,7 @@ mod tests {
         let image = image(&[1]).replay(&[MetadataRecord::BrokerChange(fenced)]);
         let broker = image.brokers.by_id(BrokerId(1)).unwrap();
         assert!(!sessions.is_live(&image, broker, TIMEOUT, now));
-        note(&sessions, &image, (1, 0, 5), now);
+        note(&sessions, &image, &Heartbeat::of(BrokerId(1), 0, 5), now);
         assert!(sessions.is_live(&image, broker, TIMEOUT, now));
     }
 
@@ -281,9 +281,9 @@ mod tests {
         let sessions = Sessions::default();
         let image = image(&[1, 2]);
         let now = Env::real().now();
-        note(&sessions, &image, (1, 0, 8), now);
+        note(&sessions, &image, &Heartbeat::of(BrokerId(1), 0, 8), now);
         assert_eq!(sessions.applied_by_all(&image), -1, "no heartbeat of broker 2");
-        note(&sessions, &image, (2, 0, 5), now);
+        note(&sessions, &image, &Heartbeat::of(BrokerId(2), 0, 5), now);
         assert_eq!(sessions.applied_by_all(&image), 5);
     }
 
@@ -295,20 +295,20 @@ mod tests {
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let late = Duration::from_secs(3);
         assert_eq!(sessions.suspects(&image, late, at(0)), [(BrokerId(1), 0), (BrokerId(2), 0)], "no heartbeat yet");
-        note(&sessions, &image, (1, 0, 5), at(1));
-        note(&sessions, &image, (2, 0, 5), at(1));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(1), 0, 5), at(1));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(2), 0, 5), at(1));
         drop(sessions.watch_connection(9));
         assert_eq!(sessions.suspects(&image, late, at(2)), [], "no heartbeat came on it");
         drop(sessions.watch_connection(2));
         assert_eq!(sessions.suspects(&image, late, at(2)), [(BrokerId(2), 0)]);
         assert_eq!(sessions.suspects(&image, late, at(2)), [(BrokerId(2), 0)], "its port may close later");
         assert_eq!(sessions.suspects(&image, late, at(5)), [(BrokerId(1), 0), (BrokerId(2), 0)]);
-        note(&sessions, &image, (1, 0, 5), at(6));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(1), 0, 5), at(6));
         assert!(!sessions.end(BrokerId(1), 0, at(5)), "a heartbeat came meanwhile");
         assert!(sessions.end(BrokerId(2), 0, at(5)));
         assert_eq!(expired(&sessions, &image, at(6)), Some(2));
         assert_eq!(sessions.suspects(&image, late, at(6)), [], "that is known");
-        note(&sessions, &image, (2, 0, 5), at(6));
+        note(&sessions, &image, &Heartbeat::of(BrokerId(2), 0, 5), at(6));
         assert_eq!(expired(&sessions, &image, at(6)), None, "it is there after all");
     }
 }

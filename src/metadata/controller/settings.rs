@@ -110,17 +110,17 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
         keep_encryption(round, request, &current, &mut next);
         tiered_settings::check_turning_off(image, name, &current, &next)?;
         if let Some(topic) = image.topics.by_name(name) {
-            check_delay_settings(image, (name, topic.partitions.len()), &current, &next)?;
+            check_delay_settings(image, name, topic.partitions.len(), &current, &next)?;
         }
     } else {
         round.rules().check(*kind, name, &next)?;
     }
     if *kind == ResourceKind::Broker {
-        tiered_settings::check_default_policy(image, round.rules(), name, (&current, &next))?;
+        tiered_settings::check_default_policy(image, round.rules(), name, &current, &next)?;
     }
     check_exists(image, *kind, name)?;
     check_capabilities(image, request, &current, &next)?;
-    policy_checks::check_settings(round, (*kind, name.as_str()), &current, &next)?;
+    policy_checks::check_settings(round, *kind, name.as_str(), &current, &next)?;
     let removed = current.keys().filter(|key| !next.contains_key(*key)).map(|key| (key, None));
     let set = next.iter().filter(|(key, value)| current.get(*key) != Some(value));
     let differences = removed.chain(set.map(|(key, value)| (key, Some(value))));

@@ -71,7 +71,8 @@ pub(super) fn check_default_policy(
     image: &ClusterImage,
     rules: &Rules,
     broker: &str,
-    (current, next): (&SettingMap, &SettingMap),
+    current: &SettingMap,
+    next: &SettingMap,
 ) -> Result<(), ApiError> {
     if current.get(DEFAULT_POLICY) == next.get(DEFAULT_POLICY) {
         return Ok(());

@@ -146,7 +146,7 @@ pub fn create(
     }
     let partitions = created.partitions as usize;
     let replication_factor = created.replication_factor as usize;
-    check_delay_settings(image, (&topic.name, partitions), &Default::default(), &configs)?;
+    check_delay_settings(image, &topic.name, partitions, &Default::default(), &configs)?;
     let outline = TopicOutline { partitions, replication_factor, settings: configs };
     policy_checks::check_creation(round, &topic.name, outline)?;
     Ok((records, created))

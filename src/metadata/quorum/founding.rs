@@ -60,7 +60,7 @@ impl RaftNode {
 
     /// Queries the other controllers once. Returns false if one of them shows that the cluster has been bootstrapped.
     pub(super) async fn may_found_alone(&self, seeds: &[Address]) -> bool {
-        let logs = if self.sender.guard.is_joining() { Vec::new() } else { self.ask_all(seeds).await };
+        let logs = if self.sender.guard.is_joining() { Vec::new() } else { self.query_all(seeds).await };
         let is_founded = self.sender.guard.is_joining() || logs.contains(&PeerLog::Founded);
         if is_founded {
             self.join_founded().await;
@@ -112,14 +112,14 @@ impl RaftNode {
         let first = controllers.first_key_value().filter(|(node, _)| node.0 != me.node);
         let mut has_said = false;
         while self.has_empty_log() {
-            let logs = self.ask_all(&others).await;
+            let logs = self.query_all(&others).await;
             if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
                 return self.join_founded().await;
             }
             if logs.iter().all(|log| *log == PeerLog::Empty) {
                 if let Some((_, first)) = first {
                     *self.sender.founding.lock() = Founding::ByAll;
-                    return self.tell_directory(first).await;
+                    return self.report_directory(first).await;
                 }
                 if let Some(members) = self.with_directories(&controllers) {
                     // The others vote only after they have queried again. A rejected vote would cost an election
@@ -137,7 +137,7 @@ impl RaftNode {
 
     /// Pulls once from the `first` controller, which thereby learns this node's directory. The regular pull loop also
     /// reaches it and makes up for a failure here, but first waits a second at each other controller.
-    async fn tell_directory(&self, first: &Address) {
+    async fn report_directory(&self, first: &Address) {
         let _ = self.sender.call(&self.sender.peer(first.clone()), None, &pull_at_once(), REQUEST_TIMEOUT).await;
     }
 
@@ -158,7 +158,7 @@ impl RaftNode {
     async fn await_founding(&self, others: &[Address]) -> Option<Founding> {
         let mut majority_since = None;
         while self.has_empty_log() {
-            let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.ask_all(others).await };
+            let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.query_all(others).await };
             if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
                 return None;
             }
@@ -234,11 +234,11 @@ impl RaftNode {
         }
     }
 
-    async fn ask_all(&self, others: &[Address]) -> Vec<PeerLog> {
-        join_all(others.iter().map(|address| self.ask(address))).await
+    async fn query_all(&self, others: &[Address]) -> Vec<PeerLog> {
+        join_all(others.iter().map(|address| self.query(address))).await
     }
 
-    async fn ask(&self, address: &Address) -> PeerLog {
+    async fn query(&self, address: &Address) -> PeerLog {
         let peer = self.sender.peer(address.clone());
         let mut response = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
         if matches!(response, Err(CallFailed::UnknownRequest(_))) {
@@ -251,7 +251,7 @@ impl RaftNode {
             Ok(PeerResponse::Provenance { .. }) => PeerLog::Empty,
             Ok(PeerResponse::Pull(pulled)) if pulled.payload == PullPayload::Rounds(Vec::new()) => PeerLog::Empty,
             Ok(PeerResponse::Pull(_)) => PeerLog::Founded,
-            Err(CallFailed::Unanswered(_)) => PeerLog::Silent,
+            Err(CallFailed::NoResponse(_)) => PeerLog::Silent,
             Ok(_) | Err(_) => PeerLog::Absent,
         }
     }

@@ -516,7 +516,7 @@ mod tests {
         ]
     }
 
-    fn answers() -> Vec<Result<PeerResponse, String>> {
+    fn responses() -> Vec<Result<PeerResponse, String>> {
         let (vote, id) = ids();
         let address = Address { host: "kafka-1".into(), port: 9093 };
         let voters = BTreeMap::from([(voter(1), member())]);
@@ -552,7 +552,7 @@ mod tests {
                 assert!(decode_request(&bytes.slice(..end)).is_err(), "{request:?} at {end}");
             }
         }
-        for response in answers() {
+        for response in responses() {
             let bytes = encode_response(&response);
             assert_eq!(decode_response(&bytes), Ok(response));
         }

@@ -65,7 +65,7 @@ pub enum Founding {
 /// Why a request was not served, with a message for the log.
 pub enum CallFailed {
     /// The other node has neither responded nor refused the connection.
-    Unanswered(String),
+    NoResponse(String),
     /// The other node runs a release that does not know the request.
     UnknownRequest(String),
     Other(String),
@@ -92,7 +92,7 @@ impl Sender {
         timeout: Duration,
     ) -> Result<PeerResponse, String> {
         let response = self.try_call(peer, to, request, timeout).await;
-        response.map_err(|(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
+        response.map_err(|(CallFailed::NoResponse(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
     }
 
     /// Like [`Sender::call`], for callers that distinguish between failures. A response from a node with another
@@ -154,7 +154,7 @@ impl Sender {
         self.published.figures.note_request(body.len());
         let response = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| match failed {
             PeerFailed::NotSent(why) => CallFailed::Other(why),
-            PeerFailed::Unanswered(why) => CallFailed::Unanswered(why),
+            PeerFailed::Unanswered(why) => CallFailed::NoResponse(why),
         })?;
         self.published.figures.note_response(response.len());
         match messages::decode_response(&response) {

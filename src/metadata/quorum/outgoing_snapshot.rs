@@ -39,7 +39,8 @@ impl OutgoingSnapshot {
     pub async fn offer(
         self: &Arc<Self>,
         env: &Env,
-        (image, next_entry): (Arc<ClusterImage>, u64),
+        image: Arc<ClusterImage>,
+        next_entry: u64,
         behind: ImageIndex,
     ) -> (u64, PullPayload) {
         let this = self.clone();

@@ -28,7 +28,7 @@ const ROUND_WEIGHT: usize = 64;
 /// The newest image.
 pub struct Published {
     image: ArcSwap<ClusterImage>,
-    news: watch::Sender<Arc<ClusterImage>>,
+    changes: watch::Sender<Arc<ClusterImage>>,
     /// The first entry of the raft log that is not part of the image.
     next_entry: AtomicU64,
     /// Entries of this node's own log are part of the image.
@@ -57,7 +57,7 @@ impl Published {
         let image = Arc::new(image);
         Arc::new(Published {
             image: ArcSwap::new(image.clone()),
-            news: watch::Sender::new(image),
+            changes: watch::Sender::new(image),
             next_entry: AtomicU64::new(next_entry),
             has_log: AtomicBool::new(next_entry > 0),
             kept: Mutex::default(),
@@ -75,7 +75,7 @@ impl Published {
 
     /// Returns a receiver that is notified of every newer image. Intermediate images may be skipped.
     pub fn watch(&self) -> watch::Receiver<Arc<ClusterImage>> {
-        self.news.subscribe()
+        self.changes.subscribe()
     }
 
     /// Returns true once each time the log has grown larger than both the snapshot and `at_least`.
@@ -86,7 +86,7 @@ impl Published {
 
     /// Publishes an image unless there is a newer one.
     pub fn publish(&self, image: Arc<ClusterImage>) {
-        self.news.send_if_modified(|newest| {
+        self.changes.send_if_modified(|newest| {
             let is_newer = image.index.next_offset > newest.index.next_offset;
             if is_newer {
                 self.image.store(image.clone());

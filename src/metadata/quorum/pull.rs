@@ -122,7 +122,7 @@ impl Puller {
                     knows_pieces = false;
                     continue;
                 }
-                Err(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why)) => {
+                Err(CallFailed::NoResponse(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why)) => {
                     return Some(why);
                 }
             };
@@ -162,7 +162,7 @@ impl Puller {
         Ok(bytes.into())
     }
 
-    /// Publishes the `response` to a pull that requested the metadata after the index `asked`.
+    /// Publishes the `response` to a pull that requested the metadata after the index `requested`.
     async fn take(&self, requested: ImageIndex, response: PullResponse) -> io::Result<()> {
         let published = &self.sender.published;
         let mut image = published.image();

@@ -27,7 +27,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl RaftNode {
     /// Handles a message of the private API.
-    pub fn answer(&self, body: Bytes) -> BoxFuture<'_, Bytes> {
+    pub fn respond(&self, body: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             let response = match messages::decode_request(&body) {
                 Ok((envelope, request)) => self.serve(envelope, request).await,
@@ -146,7 +146,7 @@ impl RaftNode {
                         Some((rounds, true)) => response(next_entry, PullPayload::Rounds(rounds)),
                         Some((rounds, false)) => response(pull.next_entry, PullPayload::Rounds(rounds)),
                         None if takes_pieces => {
-                            let offer = self.outgoing_snapshot.offer(&self.env, (image, next_entry), pull.index);
+                            let offer = self.outgoing_snapshot.offer(&self.env, image, next_entry, pull.index);
                             let (next_entry, payload) = offer.await;
                             response(next_entry, payload)
                         }

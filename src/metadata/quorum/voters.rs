@@ -40,8 +40,8 @@ fn timed_out(why: impl Into<String>) -> ApiError {
 }
 
 /// Rejects an invalid voter change; pure.
-pub fn check_change(facts: &VoterStatus, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
-    if facts.kraft_version < 1 {
+pub fn check_change(status: &VoterStatus, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
+    if status.kraft_version < 1 {
         let what = match change {
             VoterChange::Add(_) => "adding",
             VoterChange::Remove => "removing",
@@ -49,29 +49,29 @@ pub fn check_change(facts: &VoterStatus, id: VoterId, change: &VoterChange) -> R
         };
         let why = format!(
             "Cluster doesn't support {what} voter because the kraft.version feature is {}",
-            facts.kraft_version
+            status.kraft_version
         );
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, why));
     }
-    if !facts.settled {
+    if !status.settled {
         return Err(timed_out("The previous voter change is not committed yet."));
     }
-    let named = || facts.voters.keys().map(replica_key).collect::<Vec<_>>().join(", ");
+    let named = || status.voters.keys().map(replica_key).collect::<Vec<_>>().join(", ");
     match change {
-        VoterChange::Add(_) if facts.voters.keys().any(|voter| voter.node == id.node) => {
+        VoterChange::Add(_) if status.voters.keys().any(|voter| voter.node == id.node) => {
             let voter = replica_key(&id);
             let why = format!("The voter id for {voter} is already part of the set of voters [{}].", named());
             Err(ApiError::new(ErrorCode::DuplicateVoter, why))
         }
-        VoterChange::Remove if !facts.voters.contains_key(&id) => {
+        VoterChange::Remove if !status.voters.contains_key(&id) => {
             let why = format!("Cannot remove voter {} from the set of voters [{}]", replica_key(&id), named());
             Err(ApiError::new(ErrorCode::VoterNotFound, why))
         }
-        VoterChange::Update(_) if !facts.voters.contains_key(&id) => {
+        VoterChange::Update(_) if !status.voters.contains_key(&id) => {
             let why = format!("{} is not part of the set of voters [{}].", replica_key(&id), named());
             Err(ApiError::new(ErrorCode::VoterNotFound, why))
         }
-        VoterChange::Remove if facts.voters.len() == 1 => {
+        VoterChange::Remove if status.voters.len() == 1 => {
             let why = format!("Cannot remove {id}: it is the only voter in the quorum.");
             Err(ApiError::new(ErrorCode::InvalidRequest, why))
         }
@@ -99,7 +99,7 @@ impl RaftNode {
         if self.is_member() { self.voters() } else { self.sender.roster.members() }
     }
 
-    fn facts(&self) -> VoterStatus {
+    fn voter_status(&self) -> VoterStatus {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let committed = now.committed_membership_config.log_id() == now.membership_config.log_id();
@@ -116,7 +116,7 @@ impl RaftNode {
         if self.changing.try_lock().is_err() {
             return Err(timed_out("Another voter change is in progress."));
         }
-        check_change(&self.facts(), id, change)
+        check_change(&self.voter_status(), id, change)
     }
 
     /// Changes a voter. Returns once the change is committed or, if `until_committed` is false, once it can no longer
@@ -129,8 +129,8 @@ impl RaftNode {
         until_committed: bool,
     ) -> Result<(), ApiError> {
         let changing = self.begin_change()?;
-        check_change(&self.facts(), id, &change)?;
-        self.make_change((id, change), changing, timeout, until_committed).await
+        check_change(&self.voter_status(), id, &change)?;
+        self.make_change(id, change, changing, timeout, until_committed).await
     }
 
     /// Changes a voter as `controller.quorum.voters` says, at any `kraft.version`. Returns once that is committed.
@@ -141,11 +141,11 @@ impl RaftNode {
         timeout: Duration,
     ) -> Result<(), ApiError> {
         let changing = self.begin_change()?;
-        let facts = self.facts();
-        if !facts.settled || facts.voters.contains_key(&id) == matches!(change, VoterChange::Add(_)) {
+        let status = self.voter_status();
+        if !status.settled || status.voters.contains_key(&id) == matches!(change, VoterChange::Add(_)) {
             return Err(timed_out("The set of voters changed during the request."));
         }
-        self.make_change((id, change), changing, timeout, true).await
+        self.make_change(id, change, changing, timeout, true).await
     }
 
     fn begin_change(&self) -> Result<OwnedMutexGuard<()>, ApiError> {
@@ -158,7 +158,8 @@ impl RaftNode {
 
     fn make_change(
         &self,
-        (id, change): (VoterId, VoterChange),
+        id: VoterId,
+        change: VoterChange,
         changing: OwnedMutexGuard<()>,
         timeout: Duration,
         until_committed: bool,
@@ -257,32 +258,33 @@ mod tests {
         Member { endpoints: vec![MemberEndpoint { listener: "CONTROLLER".into(), address }] }
     }
 
-    fn facts() -> VoterStatus {
+    fn status() -> VoterStatus {
         let voters = [1, 2].map(|node| (voter(node, 10), member())).into();
         VoterStatus { kraft_version: 1, settled: true, voters }
     }
 
     #[test]
     fn a_change_is_refused_for_the_first_reason_there_is() {
-        let check = |facts: &VoterStatus, id, change| check_change(facts, id, &change).map_err(|refused| refused.code);
-        let static_voters = VoterStatus { kraft_version: 0, settled: false, ..facts() };
-        let unsettled = VoterStatus { settled: false, ..facts() };
-        let adds = |facts: &VoterStatus, id| check(facts, id, VoterChange::Add(member()));
+        let check =
+            |status: &VoterStatus, id, change| check_change(status, id, &change).map_err(|refused| refused.code);
+        let static_voters = VoterStatus { kraft_version: 0, settled: false, ..status() };
+        let unsettled = VoterStatus { settled: false, ..status() };
+        let adds = |status: &VoterStatus, id| check(status, id, VoterChange::Add(member()));
         assert_eq!(adds(&static_voters, voter(1, 10)), Err(ErrorCode::UnsupportedVersion));
         assert_eq!(adds(&unsettled, voter(1, 10)), Err(ErrorCode::RequestTimedOut));
-        assert_eq!(adds(&facts(), voter(1, 10)), Err(ErrorCode::DuplicateVoter));
-        assert_eq!(adds(&facts(), voter(1, 99)), Err(ErrorCode::DuplicateVoter), "the id counts, not the directory");
-        assert_eq!(adds(&facts(), voter(3, 10)), Ok(()));
+        assert_eq!(adds(&status(), voter(1, 10)), Err(ErrorCode::DuplicateVoter));
+        assert_eq!(adds(&status(), voter(1, 99)), Err(ErrorCode::DuplicateVoter), "the id counts, not the directory");
+        assert_eq!(adds(&status(), voter(3, 10)), Ok(()));
         let nowhere = VoterChange::Add(Member::default());
-        assert_eq!(check(&facts(), voter(3, 10), nowhere), Err(ErrorCode::InvalidRequest));
+        assert_eq!(check(&status(), voter(3, 10), nowhere), Err(ErrorCode::InvalidRequest));
 
-        let removes = |facts: &VoterStatus, id| check(facts, id, VoterChange::Remove);
-        assert_eq!(removes(&facts(), voter(1, 99)), Err(ErrorCode::VoterNotFound), "another directory");
-        assert_eq!(removes(&facts(), voter(1, 10)), Ok(()));
-        let last = VoterStatus { voters: [(voter(1, 10), member())].into(), ..facts() };
+        let removes = |status: &VoterStatus, id| check(status, id, VoterChange::Remove);
+        assert_eq!(removes(&status(), voter(1, 99)), Err(ErrorCode::VoterNotFound), "another directory");
+        assert_eq!(removes(&status(), voter(1, 10)), Ok(()));
+        let last = VoterStatus { voters: [(voter(1, 10), member())].into(), ..status() };
         assert_eq!(removes(&last, voter(1, 10)), Err(ErrorCode::InvalidRequest));
 
-        let updates = |id| check(&facts(), id, VoterChange::Update(member()));
+        let updates = |id| check(&status(), id, VoterChange::Update(member()));
         assert_eq!(updates(voter(3, 10)), Err(ErrorCode::VoterNotFound));
         assert_eq!(updates(voter(2, 10)), Ok(()));
     }

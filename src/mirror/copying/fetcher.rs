@@ -51,14 +51,14 @@ const THROTTLE_MS_MAX: i32 = 60_000;
 pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: watch::Receiver<Arc<Vec<CopyItem>>>) {
     let env = shared.link.env().clone();
     let client = shared.link.settings.client_of(leader);
-    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, all_due: None, answered: None };
+    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, all_due: None, last_response: None };
     loop {
         let items = assigned.borrow_and_update().clone();
         let (requested, choice) = fetcher.choose(&items).await;
         if requested.is_empty() {
             env.timeout(PAUSE, assigned.changed()).await;
         } else if let Err(why) = fetcher.fetch(&requested, choice).await {
-            fetcher.answered = None;
+            fetcher.last_response = None;
             requested.iter().for_each(|requested| shared.retry(requested.item, why.clone()));
         }
     }
@@ -78,7 +78,7 @@ struct SourceFetcher<'a> {
     turn: usize,
     /// When all partitions are next fetched. Until then, only lagging partitions are fetched, if there are any.
     all_due: Option<Instant>,
-    answered: Option<Instant>,
+    last_response: Option<Instant>,
 }
 
 impl SourceFetcher<'_> {
@@ -142,7 +142,7 @@ impl SourceFetcher<'_> {
         let response =
             self.client.send(Destination::Any, version..=version, &self.request(&requested, version)).await?;
         Refusal::check(response.error_code, "Fetch").map_err(|refused| refused.to_string())?;
-        let follows_break = self.answered.is_none_or(|at| began > at + NAME_LIFETIME);
+        let follows_break = self.last_response.is_none_or(|at| began > at + NAME_LIFETIME);
         if version < WITH_TOPIC_IDS && follows_break {
             self.check_names(&requested).await?;
         }
@@ -152,7 +152,7 @@ impl SourceFetcher<'_> {
         let is_sound = response.responses.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0);
         let bytes = self.apply(&requested, response, version).await;
         // After a gap, the names of the topics that this fetch left out still have to be checked.
-        self.answered = (is_sound && (choice == FetchChoice::All || !follows_break)).then(|| link.env().now());
+        self.last_response = (is_sound && (choice == FetchChoice::All || !follows_break)).then(|| link.env().now());
         self.shared.pay(bytes, began).await;
         if bytes == 0 {
             next_at = next_at.max(began + idle_interval(requested.len()));

@@ -17,6 +17,14 @@ const SILENCE: Duration = Duration::from_secs(5);
 const BREAK_MS_MIN: i64 = 1000;
 const COPY_MS_MIN: i64 = 3_600_000;
 
+/// The batches that the source sent for a fetch at `from`, and the source's high watermark.
+#[derive(Clone, Copy)]
+pub struct SourceBatches<'a> {
+    pub from: Offset,
+    pub batches: &'a Bytes,
+    pub source_end: Offset,
+}
+
 /// The copy progress of one partition.
 #[derive(Debug)]
 pub struct PartitionCopy {
@@ -102,7 +110,7 @@ impl PartitionCopy {
     /// been a tombstone or a transaction marker.
     pub fn hidden(
         &mut self,
-        (from, batches, source_end): (Offset, &Bytes, Offset),
+        SourceBatches { from, batches, source_end }: SourceBatches<'_>,
         retention_ms: i64,
         now_ms: WallMillis,
     ) -> Option<Offset> {
@@ -124,7 +132,7 @@ impl PartitionCopy {
     }
 
     /// Records a response from the source, after which the local log ends at `log_end`.
-    pub fn note_response(&mut self, source_end: Offset, log_end: Offset, (now, now_ms): (Instant, WallMillis)) {
+    pub fn note_response(&mut self, source_end: Offset, log_end: Offset, now: Instant, now_ms: WallMillis) {
         self.source_end = Some((source_end, now));
         self.heard_ms = now_ms;
         self.error = None;
@@ -139,7 +147,7 @@ impl PartitionCopy {
     }
 
     /// The progress reported to users, given the high watermark of the copy.
-    pub fn told(&self, high_watermark: Offset, now: Instant) -> MirrorProgress {
+    pub fn report(&self, high_watermark: Offset, now: Instant) -> MirrorProgress {
         let fresh = self.source_end.filter(|(_, at)| self.error.is_none() && now - *at < SILENCE);
         MirrorProgress {
             high_watermark,
@@ -169,24 +177,28 @@ mod tests {
         offsets.iter().flat_map(|offset| [&offset.to_be_bytes(), &batch[8..]].concat()).collect()
     }
 
+    fn sent(from: Offset, batches: &Bytes, source_end: Offset) -> SourceBatches<'_> {
+        SourceBatches { from, batches, source_end }
+    }
+
     #[test]
     fn a_gap_counts_only_where_the_copy_was_away_for_too_long() {
         let now = Env::real().now();
         let mut progress = PartitionCopy::new(now, 0);
-        assert_eq!(progress.hidden((5, &batches(&[5, 7]), 8), 60_000, 60_000), None);
-        progress.note_response(8, 8, (now, 60_000));
-        assert_eq!(progress.hidden((8, &batches(&[8, 9]), 20), 60_000, 120_001), None, "nothing is missing here");
-        progress.note_response(20, 10, (now, 120_001));
-        assert_eq!(progress.hidden((10, &batches(&[10, 12]), 30), 60_000, 120_002), Some(11));
-        assert_eq!(progress.hidden((19, &batches(&[19, 25]), 30), 60_000, 120_002), None, "that was written since");
+        assert_eq!(progress.hidden(sent(5, &batches(&[5, 7]), 8), 60_000, 60_000), None);
+        progress.note_response(8, 8, now, 60_000);
+        assert_eq!(progress.hidden(sent(8, &batches(&[8, 9]), 20), 60_000, 120_001), None, "nothing is missing here");
+        progress.note_response(20, 10, now, 120_001);
+        assert_eq!(progress.hidden(sent(10, &batches(&[10, 12]), 30), 60_000, 120_002), Some(11));
+        assert_eq!(progress.hidden(sent(19, &batches(&[19, 25]), 30), 60_000, 120_002), None, "that was written since");
     }
 
     #[test]
     fn the_lag_is_unknown_while_the_source_is_silent() {
         let start = Env::real().now();
         let mut progress = PartitionCopy::new(start, 0);
-        progress.note_response(10, 10, (start, 0));
-        let told = |seconds| progress.told(7, start + Duration::from_secs(seconds));
-        assert_eq!((told(1).lag, told(6).lag, told(6).behind_ms), (Some(3), None, 6000));
+        progress.note_response(10, 10, start, 0);
+        let report = |seconds| progress.report(7, start + Duration::from_secs(seconds));
+        assert_eq!((report(1).lag, report(6).lag, report(6).behind_ms), (Some(3), None, 6000));
     }
 }

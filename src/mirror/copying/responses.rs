@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::item::{CopyItem, CopyShared};
+use super::progress::SourceBatches;
 use crate::identity::check_last_batches;
 use crate::source::SourceView;
 use crate::survey::SourceSurvey;
@@ -172,7 +173,7 @@ impl<'a> ResponseRound<'a> {
                 _ => return Err(self.damaged(requested, &why.to_string())),
             },
         };
-        if let Some(offset) = hidden(requested, (&batches, response.high_watermark), now_ms) {
+        if let Some(offset) = hidden(requested, &batches, response.high_watermark, now_ms) {
             let why = format!(
                 "Tombstones and transaction markers may be missing from the copy. The mirror lagged for longer than \
                  delete.retention.ms, and compaction at the source removed offset {offset} before it was copied. Use \
@@ -198,7 +199,7 @@ impl<'a> ResponseRound<'a> {
                 return Err(format!("writing to this broker's disk failed with {}", code.name()));
             }
         };
-        item.progress.lock().note_response(response.high_watermark, end, (link.env().now(), now_ms));
+        item.progress.lock().note_response(response.high_watermark, end, link.env().now(), now_ms);
         if end == at.from
             && let Some(Ok((first, _))) = ottla_records::batches(batches.clone()).next()
         {
@@ -405,7 +406,8 @@ fn is_accepted(RequestedPartition { item, at, .. }: &RequestedPartition<'_>) -> 
 /// See `PartitionCopy::hidden`.
 fn hidden(
     RequestedPartition { item, at, .. }: &RequestedPartition<'_>,
-    (batches, end): (&Bytes, Offset),
+    batches: &Bytes,
+    source_end: Offset,
     now_ms: i64,
 ) -> Option<Offset> {
     let mut progress = item.progress.lock();
@@ -413,7 +415,7 @@ fn hidden(
         progress.note_empty(now_ms);
     }
     let retention_ms = item.is_compacted.then(|| item.partition.settings().delete_retention_ms)?;
-    progress.hidden((at.from, batches, end), retention_ms, now_ms)
+    progress.hidden(SourceBatches { from: at.from, batches, source_end }, retention_ms, now_ms)
 }
 
 /// The entries of a log, in any message format, that precede the first entry with an invalid checksum.

@@ -39,7 +39,7 @@ pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
             led.retain(|partition| lacking.get(&partition.index()).is_none_or(Option::is_some));
             cuts.extend(lacking.into_iter().filter(|(_, it)| *it == Some(true)).map(|(index, _)| (index, 0)));
         }
-        let steps: Vec<_> = led.iter().map(|it| step(link, topic, it, (phase, cuts[&it.index()]))).collect();
+        let steps: Vec<_> = led.iter().map(|it| step(link, topic, it, phase, cuts[&it.index()])).collect();
         let done = led.iter().zip(join_all(steps).await).filter(|(_, is_done)| *is_done);
         truncated.push((topic.name.to_string(), Vec::from_iter(done.map(|(partition, _)| partition.index()))));
     }
@@ -90,12 +90,7 @@ async fn lacking_starts(
 }
 
 /// Runs one failback step for a partition. Returns true once all replicas end at or before `cut`.
-async fn step(
-    link: &MirrorLink,
-    topic: &Topic,
-    partition: &Arc<Partition>,
-    (phase, cut): (FailbackPhase, Offset),
-) -> bool {
+async fn step(link: &MirrorLink, topic: &Topic, partition: &Arc<Partition>, phase: FailbackPhase, cut: Offset) -> bool {
     let progress = link.status.partitions.lock().get(&partition.id()).cloned();
     let Some((at, progress)) = partition.mirror_position().zip(progress) else { return false };
     let is_readable = phase == FailbackPhase::Saving && at.high_watermark >= at.from;

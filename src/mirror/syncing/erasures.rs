@@ -47,7 +47,7 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
              still be readable at the source. Run the same erasure on the source cluster, unless you already have";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
-    let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
+    let repeated = repeat(link, local, last.map_or(0, |(id, _)| id), Vec::new(), sees_all).await;
     repeated.unwrap_or_else(|why| notices.fail(None, why));
     notices.publish(link)
 }
@@ -63,7 +63,7 @@ pub async fn exchange(
     epochs: &BTreeMap<PartitionName, DivergedEpochs>,
 ) -> Result<(), String> {
     let shared = survey(link, &topics, epochs).await?;
-    repeat(link, local, (0, topics.clone()), false).await?;
+    repeat(link, local, 0, topics.clone(), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
     let mut requested = with_hashes(0, topics);
     let mut unshared = made(link, UNSHARED);
@@ -143,7 +143,8 @@ fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
 async fn repeat(
     link: &MirrorLink,
     local: &KafkaClient,
-    (last, topics): (u32, Vec<String>),
+    last: u32,
+    topics: Vec<String>,
     is_noted: bool,
 ) -> Result<(), String> {
     let mut requested = with_hashes(last, topics);

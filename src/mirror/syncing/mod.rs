@@ -34,7 +34,7 @@ use self::groups::GroupCopier;
 pub use self::notices::named;
 use self::notices::{Area, Notices};
 use self::offset_writer::GroupRound;
-use self::stop::DrainedStop;
+use self::stop::{CutoverOffsets, DrainedStop};
 use self::topics::TopicAdopter;
 use crate::link::{MirrorLink, SyncStatus};
 use crate::source::SourceView;
@@ -156,7 +156,7 @@ impl MirrorSyncer<'_> {
                 return goals.is_stopping.then_some(failure);
             }
         };
-        link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
+        link.status.sync.lock().get_or_insert_default().last_response = Some(link.env().now());
         // Both steps must run before a topic is adopted, because that would hide that the last topic was cut over.
         if let Err(why) = access::prepare(link, &self.local).await {
             let failure = Notices::of(Area::Acls).publish_result::<()>(link, Err(why)).err();
@@ -215,7 +215,7 @@ impl MirrorSyncer<'_> {
         let ends = source_ends(link, &stopping, Visible::Everything).await?;
         let stable = source_ends(link, &stopping, Visible::Committed).await?;
         let copied = known_ends(&self.local, &stopping).await;
-        self.stop.check(link, (&ends, &stable, &copied))?;
+        self.stop.check(link, CutoverOffsets { ends: &ends, stable: &stable, copied: &copied })?;
         stop::check_identity(link, &self.local, &copied).await?;
         let is_whole = goals.definition.state == MirrorState::Stopping;
         if is_whole {
@@ -230,7 +230,7 @@ impl MirrorSyncer<'_> {
         stop::check_view(link, &view, &stopping, &goals.definition).await?;
         self.topics.follow(link, &view, &goals.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
-        self.stop.check(link, (&again, &stable, &copied))?;
+        self.stop.check(link, CutoverOffsets { ends: &again, stable: &stable, copied: &copied })?;
         self.groups.check_unmoved(link, &self.local).await?;
         stop::promote(link, &again, false).await
     }

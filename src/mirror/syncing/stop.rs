@@ -27,6 +27,17 @@ const WATCHED_MAX: usize = 64;
 const UNCORROBORATED: &str = "cannot confirm the source's metadata because no second source broker is available";
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The offsets that show whether the source is drained.
+#[derive(Clone, Copy)]
+pub struct CutoverOffsets<'a> {
+    /// The source's high watermarks.
+    pub ends: &'a PartitionEnds,
+    /// The source's last stable offsets.
+    pub stable: &'a PartitionEnds,
+    /// The high watermarks in this cluster.
+    pub copied: &'a PartitionEnds,
+}
+
 /// The state of a cutover that waits for its source to drain.
 #[derive(Default)]
 pub struct DrainedStop {
@@ -56,12 +67,11 @@ impl DrainedStop {
     }
 
     /// Fails unless the source has been idle for `ottla.mirror.stop.quiet.ms`, has no open transaction, and all of its
-    /// records are committed here. The offsets are the source's high watermarks, its last stable offsets, and the high
-    /// watermarks in this cluster.
+    /// records are committed here.
     pub fn check(
         &mut self,
         link: &MirrorLink,
-        (ends, stable, copied): (&PartitionEnds, &PartitionEnds, &PartitionEnds),
+        CutoverOffsets { ends, stable, copied }: CutoverOffsets<'_>,
     ) -> Result<(), MirrorNotice> {
         let quiet = Duration::from_millis(link.parts.config.load().broker().ottla_mirror_stop_quiet_ms.unsigned_abs());
         let waits = |name: &PartitionName, why: String| {

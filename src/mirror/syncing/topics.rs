@@ -54,12 +54,14 @@ impl TopicAdopter {
             let original = view.original(&topic.name, &note).ok().filter(|_| note.is_closed())?;
             // During a failback, the topic must keep exactly the partitions that the source took over.
             let original = Some(original).filter(|_| ottla_metadata::Failback::running(&image, topic).is_none())?;
-            let told = || SourceTopic { id: note.source_id, ..told(link, &topic.name, original, BTreeMap::new()) };
-            (original.partitions.len() > topic.partitions.len()).then(told)
+            let describe =
+                || SourceTopic { id: note.source_id, ..source_topic(link, &topic.name, original, BTreeMap::new()) };
+            (original.partitions.len() > topic.partitions.len()).then(describe)
         });
         let mut adopted: Vec<SourceTopic> = grown.collect();
         let is_chosen = topic_filter(link, definition);
-        let mut new = new_topics(link, &image, (view, definition), &is_chosen, &mut notices);
+        let mut new =
+            new_topics(link, &image, SelectedTopics { view, is_chosen: &is_chosen }, definition, &mut notices);
         if !new.is_empty()
             && let Err(why) = Box::pin(super::origins::note_before_start(link)).await
         {
@@ -78,7 +80,7 @@ impl TopicAdopter {
         // A topic must not exist without its settings even for a moment.
         for (name, settings) in wanted(link, new.keys().copied(), &mut Notices::of(Area::Settings)).await {
             match settings {
-                Ok(settings) => adopted.push(told(link, name, new[name], settings)),
+                Ok(settings) => adopted.push(source_topic(link, name, new[name], settings)),
                 Err(why) => notices.fail(
                     Some(name),
                     format!("the topic is not mirrored because its settings cannot be copied: {why}"),
@@ -213,13 +215,20 @@ async fn unconfirmed_deletions<'a>(
     missing.into_keys().collect()
 }
 
+/// The source's topics, and the filter that selects those to copy.
+#[derive(Clone, Copy)]
+struct SelectedTopics<'a, 'f> {
+    view: &'a SourceView,
+    is_chosen: &'f dyn Fn(&str) -> bool,
+}
+
 /// The source topics that should be copied and have no copy yet. Reports any other selected topic that lacks a complete
 /// copy.
 fn new_topics<'a>(
     link: &MirrorLink,
     image: &ClusterImage,
-    (view, definition): (&'a SourceView, &MirrorDefinition),
-    is_chosen: &dyn Fn(&str) -> bool,
+    SelectedTopics { view, is_chosen }: SelectedTopics<'a, '_>,
+    definition: &MirrorDefinition,
     notices: &mut Notices,
 ) -> BTreeMap<&'a str, &'a ViewedTopic> {
     let mut new = BTreeMap::new();
@@ -289,7 +298,7 @@ fn factor(link: &MirrorLink, topic: &ViewedTopic) -> usize {
     link.settings.replication_factor.unwrap_or(topic.factor.max(default))
 }
 
-fn told(link: &MirrorLink, name: &str, topic: &ViewedTopic, settings: BTreeMap<String, String>) -> SourceTopic {
+fn source_topic(link: &MirrorLink, name: &str, topic: &ViewedTopic, settings: BTreeMap<String, String>) -> SourceTopic {
     let epochs = topic.partitions.iter().map(|(_, epoch)| *epoch).collect();
     SourceTopic { name: name.to_owned(), id: topic.id.0, epochs, factor: factor(link, topic), settings }
 }

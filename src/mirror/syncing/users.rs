@@ -147,7 +147,7 @@ async fn copy_users(
     for edit in Vec::from_iter(edits) {
         edit_mirror(&link.parts.metadata, &link.name, edit).await.map_err(|why| why.to_string())?;
     }
-    report_revocations(link, choice, (&wanted, &outdated), notices).await?;
+    report_revocations(link, choice, &wanted, &outdated, notices).await?;
     note(link, USER, owned.into_iter()).await
 }
 
@@ -174,7 +174,8 @@ async fn retain_outdated(
 async fn report_revocations(
     link: &MirrorLink,
     choice: &NameChoice,
-    (theirs, outdated): (&CredentialMap, &BTreeSet<String>),
+    theirs: &CredentialMap,
+    outdated: &BTreeSet<String>,
     notices: &mut Notices,
 ) -> Result<(), String> {
     let ours = local_users(link);

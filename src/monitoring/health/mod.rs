@@ -54,7 +54,7 @@ const NOT_CHECKED: &str = "this node has not checked the quorum yet, so the clus
 /// The health of a node.
 pub struct Health {
     services: Arc<Services>,
-    inquiry: QuorumRequest,
+    quorum_request: QuorumRequest,
     users: FormattedUsers,
     mirrors: MirrorHealth,
     tier: TierHealth,
@@ -93,7 +93,7 @@ impl Health {
         let (mirrors, tier, survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
         Health {
             services,
-            inquiry: request,
+            quorum_request: request,
             users,
             mirrors,
             tier,
@@ -184,7 +184,7 @@ impl Health {
         // Allow for four quorum heartbeats, and one metadata fetch by a broker outside the quorum.
         let deadline = env.now() + silence * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
         let unknown = || vec![NO_CONTROLLER.to_owned()];
-        let state = self.inquiry.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
+        let state = self.quorum_request.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
         let first = QuorumView::new(state, silence.as_millis() as i64, 0);
         self.judge_stop(&first)?;
         let now_ms = first.now_ms();
@@ -196,7 +196,7 @@ impl Health {
                 return verdict;
             }
             env.sleep(CONFIRM_PAUSE).await;
-            let state = self.inquiry.ask_leader(silence * 2 / 5).await;
+            let state = self.quorum_request.ask_leader(silence * 2 / 5).await;
             view.state = state.filter(|state| state.leader == view.state.leader).ok_or_else(unknown)?;
         }
     }
@@ -218,7 +218,7 @@ impl Health {
 
     /// The quorum's state at the latest check; `None` if there is no leader that a majority of voters responds to.
     pub(crate) fn quorum_diagnostics(&self) -> Option<QuorumDiagnostics> {
-        self.last.lock().view.as_ref().map(QuorumView::facts)
+        self.last.lock().view.as_ref().map(QuorumView::diagnostics)
     }
 
     /// The voters that were unresponsive or lagging at the latest check.
@@ -308,11 +308,11 @@ impl Health {
             let committed = earlier.unwrap_or(state.high_watermark);
             Some(QuorumView::new(state, silence.as_millis() as i64, committed)).filter(QuorumView::has_majority)
         };
-        let mut best = self.inquiry.ask_leader(silence).await.and_then(view);
+        let mut best = self.quorum_request.ask_leader(silence).await.and_then(view);
         let mut silent = Vec::new();
         let mut found = Vec::new();
         if !best.as_ref().is_some_and(QuorumView::is_complete) {
-            for response in self.inquiry.ask_all(silence).await {
+            for response in self.quorum_request.ask_all(silence).await {
                 match response {
                     Ok(state) => best = best.or_else(|| view(state?)),
                     Err(Unreached::Silent(why)) => silent.push(why),

@@ -60,16 +60,16 @@ impl QuorumView {
 
     /// True if a majority of voters responds to the leader. Without a majority, the leader cannot commit anything.
     pub fn has_majority(&self) -> bool {
-        self.state.voters.iter().filter(|voter| self.answers(voter)).count() >= self.majority()
+        self.state.voters.iter().filter(|voter| self.responds(voter)).count() >= self.majority()
     }
 
     /// True if every voter is responding.
     pub fn is_complete(&self) -> bool {
-        self.state.voters.iter().all(|voter| self.answers(voter))
+        self.state.voters.iter().all(|voter| self.responds(voter))
     }
 
     /// The voters and the observers, for the overview.
-    pub fn facts(&self) -> QuorumDiagnostics {
+    pub fn diagnostics(&self) -> QuorumDiagnostics {
         let QuorumState { leader, leader_epoch, high_watermark, voters, observers, nodes } = &self.state;
         let member = |replica: &QuorumReplica, is_voter: bool| {
             let endpoint = nodes.iter().find(|(id, _)| *id == replica.id).and_then(|(_, endpoints)| endpoints.first());
@@ -77,7 +77,7 @@ impl QuorumView {
                 node: replica.id.0,
                 is_voter,
                 address: endpoint.map(|endpoint| endpoint.address.to_string()),
-                answers: if is_voter { self.answers(replica) } else { replica.fetched_ms >= self.pulled_since_ms },
+                answers: if is_voter { self.responds(replica) } else { replica.fetched_ms >= self.pulled_since_ms },
                 heard_ms: (replica.fetched_ms >= 0).then(|| self.now_ms().saturating_sub(replica.fetched_ms).max(0)),
                 behind: (replica.log_end >= 0).then(|| high_watermark.saturating_sub(replica.log_end).max(0)),
             }
@@ -110,7 +110,7 @@ impl QuorumView {
         }
         let count = self.state.voters.len();
         for voter in &self.state.voters {
-            if !self.answers(voter) {
+            if !self.responds(voter) {
                 let details = format!(
                     "{} (one of {count} voters) is not responding to controller {}",
                     named(voter),
@@ -130,8 +130,8 @@ impl QuorumView {
     pub fn unhealthy_voters(&self) -> UnhealthyVoters {
         let unhealthy = || self.state.voters.iter().filter(|voter| !self.counts(voter));
         UnhealthyVoters {
-            silent: unhealthy().filter(|voter| !self.answers(voter)).map(|voter| voter.id).collect(),
-            lagging: unhealthy().filter(|voter| self.answers(voter)).map(|voter| voter.id).collect(),
+            silent: unhealthy().filter(|voter| !self.responds(voter)).map(|voter| voter.id).collect(),
+            lagging: unhealthy().filter(|voter| self.responds(voter)).map(|voter| voter.id).collect(),
         }
     }
 
@@ -181,7 +181,7 @@ impl QuorumView {
 
     /// True if the leader has not heard from `node` recently, either as a voter or as an observer.
     fn is_gone(&self, node: BrokerId) -> bool {
-        let voters = self.state.voters.iter().map(|voter| (voter.id, self.answers(voter)));
+        let voters = self.state.voters.iter().map(|voter| (voter.id, self.responds(voter)));
         let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= self.pulled_since_ms));
         !voters.chain(observers).any(|(id, is_heard)| id == node && is_heard)
     }
@@ -194,7 +194,7 @@ impl QuorumView {
         self.state.voters.len() / 2 + 1
     }
 
-    fn answers(&self, voter: &QuorumReplica) -> bool {
+    fn responds(&self, voter: &QuorumReplica) -> bool {
         voter.fetched_ms >= self.heard_since_ms
     }
 
@@ -203,7 +203,7 @@ impl QuorumView {
     }
 
     fn counts(&self, voter: &QuorumReplica) -> bool {
-        self.answers(voter) && !self.lags(voter)
+        self.responds(voter) && !self.lags(voter)
     }
 }
 

@@ -56,7 +56,7 @@ async fn the_last_byte_of_a_request_wakes_the_broker_wherever_it_was_cut() {
         for size_max in [100, 20_000, 50_000, 400_000].repeat(25) {
             let request = " ".repeat(rng.random_range(20..size_max));
             // Sooner than the idle timeout, which would wake a connection that has stalled.
-            let response = world.env.timeout(Duration::from_secs(60), client.ask(&request)).await;
+            let response = world.env.timeout(Duration::from_secs(60), client.request(&request)).await;
             assert_eq!(response.flatten().as_deref(), Some(&request[..20]), "{} bytes", request.len());
         }
     }
@@ -73,7 +73,7 @@ async fn the_middle_of_a_request_does_not_wake_the_broker() {
             assert_eq!(world.listener().bytes_in.value(), 4);
             client.stream.write_all(&[b' '; 10_000]).await.unwrap();
         }
-        assert_eq!(client.answer().await, Some(vec![b' '; 20]));
+        assert_eq!(client.next_response().await, Some(vec![b' '; 20]));
     }
 }
 
@@ -86,9 +86,9 @@ async fn a_client_that_sends_slowly_is_not_idle_and_one_that_stops_is() {
         world.env.sleep(Duration::from_secs(500)).await;
         client.stream.write_all(&[b' '; 10_000]).await.unwrap();
     }
-    assert_eq!(client.answer().await, Some(vec![b' '; 20]));
+    assert_eq!(client.next_response().await, Some(vec![b' '; 20]));
     client.stream.write_i32(50_000).await.unwrap();
-    assert_eq!(client.answer().await, None);
+    assert_eq!(client.next_response().await, None);
     assert_eq!(world.listener().idle_closed.value(), 1);
 }
 

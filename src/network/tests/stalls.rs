@@ -15,10 +15,10 @@ async fn a_client_that_stalls_in_a_large_request_is_closed_only_when_others_wait
     overdrawn.send(&[&b"park"[..], &[b' '; 300_000]].concat()).await;
     let echoed = async {
         waiting.send(&[&[0, 2][..], &[b' '; 300_000]].concat()).await;
-        waiting.answer().await
+        waiting.next_response().await
     };
-    assert!(world.env.timeout(Duration::from_secs(21), echoed).await.is_some_and(|answer| answer.is_some()));
-    assert_eq!(stalled.answer().await, None);
+    assert!(world.env.timeout(Duration::from_secs(21), echoed).await.is_some_and(|response| response.is_some()));
+    assert_eq!(stalled.next_response().await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,5 +32,5 @@ async fn a_large_fetch_is_read_while_other_requests_hold_the_budget() {
     let a_second = Duration::from_secs(1);
     assert!(world.env.timeout(a_second, second.send(&padded(b"park"))).await.is_none(), "the budget is used up");
     assert!(world.env.timeout(a_second, follower.send(&padded(&[0, 1]))).await.is_some());
-    assert!(follower.answer().await.is_some());
+    assert!(follower.next_response().await.is_some());
 }

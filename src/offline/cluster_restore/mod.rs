@@ -136,7 +136,7 @@ impl<'a> ClusterRestore<'a> {
     pub async fn carry_out(mut self) -> Result<(RestoreStatement, String), String> {
         let cluster = self.image.cluster_id.to_string();
         let bytes = self.writing().bytes();
-        let targets = TargetDirs::take(self.env, self.transfer, UnfinishedMark::Import, (&cluster, bytes))?;
+        let targets = TargetDirs::take(self.env, self.transfer, UnfinishedMark::Import, &cluster, bytes)?;
         if let Some(point) = &self.unstored
             && !self.plan.create(&self.packs, point).await?
         {

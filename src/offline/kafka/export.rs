@@ -67,7 +67,7 @@ pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) 
     let logs = best_logs(&dirs, source, &mut notes)?;
     refuse_tiered(source, &logs)?;
     let bytes = logs.values().map(|log| log.state.bytes).sum();
-    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, (&source.cluster_id.to_string(), bytes))?;
+    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, &source.cluster_id.to_string(), bytes)?;
     let LockedDir { path, identity, .. } = &targets.directories[0];
     let directory_id = identity.as_ref().map(|identity| identity.directory_id).unwrap_or_default();
     write_logs(transfer, source, &logs, path)?;
@@ -182,7 +182,7 @@ fn best_logs<'a>(
             }
         }
     }
-    check_found(source, &found, ("export", "Ottla"), notes)?;
+    check_found(source, &found, "export", "Ottla", notes)?;
     Ok(found.into_iter().filter_map(|(id, mut logs)| Some((id, take_best(partition(id)?, &mut logs)?))).collect())
 }
 

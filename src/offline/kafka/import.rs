@@ -60,7 +60,7 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     let bytes = logs.values().filter_map(|logs| logs.iter().map(|log| log.bytes).min()).sum();
     let keys = key_settings(transfer.config);
     keys.root_source.as_deref().map(RootKeys::load).transpose().map_err(|why| why.to_string())?;
-    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, (&source.cluster_id.to_string(), bytes))?;
+    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, &source.cluster_id.to_string(), bytes)?;
     let ring = keys.take_ring(&transfer.targets(), &targets.directories[0].path).map_err(|why| why.to_string())?;
     let (directories, placement, expiring) = Default::default();
     let mut import =
@@ -188,7 +188,7 @@ fn find_logs<'a>(
             }
         }
     }
-    check_found(source, &found, ("import", "Kafka"), notes).map(|()| found)
+    check_found(source, &found, "import", "Kafka", notes).map(|()| found)
 }
 
 impl ReplicaLog for KafkaLog<'_> {
@@ -215,7 +215,7 @@ impl Import<'_> {
             let settings = config.topic(&self.source.settings.of(ResourceKind::Topic, &topic.name));
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let id = TopicIdPartition { topic: topic.id, partition: index };
-                self.copy_partition((topic, id, partition), logs.remove(&id).unwrap_or_default(), &settings).await?;
+                self.copy_partition(topic, id, partition, logs.remove(&id).unwrap_or_default(), &settings).await?;
             }
         }
         self.notes.extend(self.expiring.notes());
@@ -242,7 +242,9 @@ impl Import<'_> {
 
     async fn copy_partition(
         &mut self,
-        (topic, id, partition): (&Topic, TopicIdPartition, &PartitionRegistration),
+        topic: &Topic,
+        id: TopicIdPartition,
+        partition: &PartitionRegistration,
         mut logs: Vec<KafkaLog<'_>>,
         settings: &TopicSettings,
     ) -> Result<(), String> {

@@ -73,7 +73,8 @@ pub(super) fn take_best<L: ReplicaLog>(partition: &PartitionRegistration, logs: 
 pub(super) fn check_found<L: ReplicaLog>(
     source: &ClusterImage,
     found: &FoundLogs<L>,
-    (operation, server): (&str, &str),
+    operation: &str,
+    server: &str,
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
     let mut missing = Vec::new();

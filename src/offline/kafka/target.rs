@@ -86,7 +86,8 @@ impl TargetDirs {
         env: &Env,
         transfer: &Transfer<'_>,
         mark: UnfinishedMark,
-        (cluster_id, bytes): (&str, u64),
+        cluster_id: &str,
+        bytes: u64,
     ) -> Result<TargetDirs, String> {
         let mut directories = Vec::new();
         for path in transfer.targets() {

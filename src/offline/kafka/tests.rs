@@ -85,7 +85,7 @@ impl Cluster {
             log.push(0, None, Some(&record.encode(if has_versions { 2 } else { 0 })), &[]);
         }
         let log = stamp(log.build(), 0, 1, Timestamps::Keep);
-        cluster.write(1, METADATA_LOG, (0, ".log"), &[log]);
+        cluster.write(1, METADATA_LOG, 0, ".log", &[log]);
         cluster
     }
 
@@ -99,7 +99,7 @@ impl Cluster {
         path
     }
 
-    fn write(&self, dir: i32, folder: &str, (base, suffix): (Offset, &str), parts: &[Bytes]) {
+    fn write(&self, dir: i32, folder: &str, base: Offset, suffix: &str, parts: &[Bytes]) {
         let folder = self.dir(dir).join(folder);
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("partition.metadata"), format!("version: 0\ntopic_id: {ORDERS}")).unwrap();
@@ -107,7 +107,7 @@ impl Cluster {
     }
 
     fn segment(&self, dir: i32, base: Offset, batches: &[Bytes]) {
-        self.write(dir, "orders-0", (base, ".log"), batches);
+        self.write(dir, "orders-0", base, ".log", batches);
     }
 
     fn checkpoint(&self, dir: i32, name: &str, offset: Offset) {
@@ -211,8 +211,8 @@ fn a_compaction_counts_once_all_its_files_are_swap_files() {
         fs::rename(file(from), file(to)).unwrap();
     };
     let check = |expected: &[Bytes]| assert_eq!(entries(&cluster.dir(1).join("orders-0"), 6), Ok(expected.concat()));
-    cluster.write(1, "orders-0", (0, ".log.cleaned"), &compacted[..1]);
-    cluster.write(1, "orders-0", (0, ".index.cleaned"), &[]);
+    cluster.write(1, "orders-0", 0, ".log.cleaned", &compacted[..1]);
+    cluster.write(1, "orders-0", 0, ".index.cleaned", &[]);
     check(&old);
     rename(0, ".log.cleaned", ".log.swap");
     check(&old);
@@ -264,14 +264,14 @@ fn a_future_log_counts_once_the_metadata_names_its_directory() {
     let future = "ord-0.0123456789abcdef0123456789abcdef-future";
     let log = [batch(0..2, 0), batch(2..4, 0)];
     let cluster = Cluster::new(vec![]);
-    cluster.write(11, future, (0, ".log"), &log[..1]);
+    cluster.write(11, future, 0, ".log", &log[..1]);
     cluster.refuses(&[1, 11], "no in-sync replica");
     cluster.segment(1, 0, &log);
     assert!(cluster.check(&[1, 11], &log).contains("an unfinished copy"));
     let directories = Some([11, 2, 3].map(directory_id).to_vec());
     let moved = PartitionChangeRecord { topic: ORDERS, leader: -2, directories, ..Default::default() };
     let cluster = Cluster::new(vec![KraftRecord::PartitionChange(moved)]);
-    cluster.write(11, future, (0, ".log"), &log[..1]);
+    cluster.write(11, future, 0, ".log", &log[..1]);
     cluster.check(&[1, 11], &log[..1]);
     cluster.segment(1, 0, &log);
     cluster.check(&[1, 11], &log);
@@ -291,7 +291,7 @@ fn a_deleted_topic_does_not_come_back_under_its_name() {
     cluster.segment(1, 0, &[batch(0..2, 0)]);
     cluster.refuses(&[1], "no in-sync replica");
     fs::create_dir(cluster.dir(11).join("orders-0")).unwrap();
-    cluster.write(11, "orders-0.0123456789abcdef0123456789abcdef-delete", (0, ".log"), &[batch(0..2, 0)]);
+    cluster.write(11, "orders-0.0123456789abcdef0123456789abcdef-delete", 0, ".log", &[batch(0..2, 0)]);
     let TransferReport { image, bytes, notes, .. } = cluster.import(&[1, 11]).unwrap();
     assert_eq!((image.topics.by_name("orders").unwrap().id, bytes, notes.len()), (again, 0, 2));
     assert!(image.settings.of(ResourceKind::Topic, "orders").is_empty());
@@ -319,7 +319,7 @@ fn metadata_that_may_be_old_or_is_torn_is_reported() {
     cluster.segment(1, 0, &log);
     assert!(cluster.check(&[1, 2], &log).contains("controllers (missing node IDs: 2, 3)"));
     let whole = Bytes::from(fs::read(metadata.join("00000000000000000000.log")).unwrap());
-    cluster.write(2, METADATA_LOG, (0, ".log"), &[whole.clone(), whole.slice(..9)]);
+    cluster.write(2, METADATA_LOG, 0, ".log", &[whole.clone(), whole.slice(..9)]);
     let torn = cluster.dir(2).join(METADATA_LOG);
     assert_eq!(
         cluster.check(&[2, 1], &log),
@@ -373,7 +373,7 @@ fn the_producers_are_those_of_the_snapshot_and_of_the_batches_behind_it() {
         entries.put_i64(open_since);
     }
     let snapshot = [&[0, 1], &checksum::of(&entries).to_be_bytes()[..], &entries].concat();
-    cluster.write(1, "orders-0", (12, ".snapshot"), &[snapshot.into()]);
+    cluster.write(1, "orders-0", 12, ".snapshot", &[snapshot.into()]);
     cluster.checkpoint(1, RECOVERY_POINTS, 12);
     assert_eq!(cluster.import(&[1]).unwrap().image.producer_ids, 41);
     let log = cluster.imported_log();
@@ -410,7 +410,7 @@ fn what_cannot_be_imported_whole_is_refused() {
     cluster.refuses(&[1, 2], "belong to different clusters");
     let mut unknown = BatchBuilder::new(0);
     unknown.push(0, None, Some(&[1, 99, 0, 0]), &[]);
-    cluster.write(1, METADATA_LOG, (4, ".log"), &[stamp(unknown.build(), 4, 1, Timestamps::Keep)]);
+    cluster.write(1, METADATA_LOG, 4, ".log", &[stamp(unknown.build(), 4, 1, Timestamps::Keep)]);
     cluster.refuses(&[1], "offset 4: record type 99");
 }
 

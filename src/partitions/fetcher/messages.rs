@@ -53,11 +53,25 @@ impl LeaderResponse {
     }
 }
 
+/// The broker that fetches, and its broker epoch.
+#[derive(Clone, Copy)]
+pub(super) struct ReplicaIdentity {
+    pub(super) node: BrokerId,
+    pub(super) broker_epoch: i64,
+}
+
+/// The settings that limit a fetch request, and a further limit on its wait.
+#[derive(Clone, Copy)]
+pub(super) struct ReplicaFetchLimits<'a> {
+    pub(super) settings: &'a BrokerSettings,
+    pub(super) wait_max: Duration,
+}
+
 /// Builds a fetch request within a session, which waits for at most `wait_max`. Its partition list starts after
 /// `after`.
 pub(super) fn fetch(
-    (settings, wait_max): (&BrokerSettings, Duration),
-    replica: (BrokerId, i64),
+    ReplicaFetchLimits { settings, wait_max }: ReplicaFetchLimits<'_>,
+    replica: ReplicaIdentity,
     assigned: &FetcherPartitions,
     after: Option<TopicIdPartition>,
     mut session: SessionReference,
@@ -88,7 +102,7 @@ pub(super) fn fetch(
 }
 
 /// Builds a request outside the session that acknowledges the durable end offsets of `synced` and fetches nothing.
-pub(super) fn sync_report(replica: (BrokerId, i64), synced: &[(TopicIdPartition, FetchPosition)]) -> FetchRequest {
+pub(super) fn sync_report(replica: ReplicaIdentity, synced: &[(TopicIdPartition, FetchPosition)]) -> FetchRequest {
     let wanted = synced.iter().map(|(id, at)| (*id, fetch_partition(*id, at).with_fetch_offset(at.durable_end)));
     let mut request = of_replica(replica, wanted).with_max_bytes(0).with_session_epoch(-1);
     private_fields::mark_as_sync_report(&mut request);
@@ -106,7 +120,7 @@ fn fetch_partition(id: TopicIdPartition, at: &FetchPosition) -> FetchPartition {
 }
 
 fn of_replica(
-    (node, broker_epoch): (BrokerId, i64),
+    ReplicaIdentity { node, broker_epoch }: ReplicaIdentity,
     partitions: impl Iterator<Item = (TopicIdPartition, FetchPartition)>,
 ) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();

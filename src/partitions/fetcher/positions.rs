@@ -33,7 +33,7 @@ pub(super) struct FetchPositions {
     leader: BrokerId,
     /// Sorted by id.
     followed: Vec<FollowedPartition>,
-    news: Arc<ChangedPartitions>,
+    changes: Arc<ChangedPartitions>,
     stale: BTreeSet<TopicIdPartition>,
     /// Partitions that are left out of requests until a write to their disk completes.
     held: BTreeSet<TopicIdPartition>,
@@ -50,7 +50,7 @@ impl FetchPositions {
         FetchPositions {
             leader,
             followed: Vec::new(),
-            news: ChangedPartitions::new(None),
+            changes: ChangedPartitions::new(None),
             stale: BTreeSet::new(),
             held: BTreeSet::new(),
             full: BTreeSet::new(),
@@ -70,7 +70,7 @@ impl FetchPositions {
             watch: None,
         };
         self.followed = partitions.values().map(follow).collect();
-        self.news = ChangedPartitions::new(None);
+        self.changes = ChangedPartitions::new(None);
         self.pauses.keep(partitions);
     }
 
@@ -87,7 +87,7 @@ impl FetchPositions {
     /// Brings the session up to date. Returns the number of partitions examined.
     pub(super) fn update(&mut self, writes: &FollowerWrites, is_quota_exceeded: bool, now: Instant) -> usize {
         let mut stale = std::mem::take(&mut self.stale);
-        stale.extend(self.news.take().into_iter().map(|index| self.followed[index as usize].partition.id()));
+        stale.extend(self.changes.take().into_iter().map(|index| self.followed[index as usize].partition.id()));
         stale.extend(self.pauses.take_ended(now));
         if is_quota_exceeded {
             stale.append(&mut self.throttled);
@@ -122,7 +122,7 @@ impl FetchPositions {
             return None;
         }
         if !watch.as_ref().is_some_and(|watch| watch.is_waiting()) {
-            *watch = Some(partition.watch_for(&self.news, index as u64, Isolation::ReadUncommitted));
+            *watch = Some(partition.watch_for(&self.changes, index as u64, Isolation::ReadUncommitted));
         }
         let at = partition.position_ahead().filter(|at| (at.leader, at.epoch) == (self.leader, *epoch));
         let is_ahead = at.is_some_and(|at| at.is_ahead());
@@ -184,7 +184,7 @@ mod tests {
             positions.assign(&assigned);
             let mut follower = Follower { cluster, assigned, positions, writes: FollowerWrites::default() };
             assert_eq!(follower.request().0, 1000);
-            follower.positions.session.answered(ErrorCode::None, 77, knows_durable_ends);
+            follower.positions.session.apply_response(ErrorCode::None, 77, knows_durable_ends);
             follower
         }
 
@@ -192,7 +192,7 @@ mod tests {
         fn request(&mut self) -> (usize, Vec<(i64, i64)>, usize) {
             let looked_at = self.positions.update(&self.writes, false, self.cluster.env.now());
             let reference = self.positions.session.reference();
-            self.positions.session.answered(ErrorCode::None, 77, false);
+            self.positions.session.apply_response(ErrorCode::None, 77, false);
             let named = reference.named.iter().map(|(_, at)| (at.from, at.durable_end));
             (looked_at, named.collect(), reference.forgotten.len())
         }

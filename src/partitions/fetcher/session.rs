@@ -85,7 +85,7 @@ impl FetchSessionHandler {
     }
 
     /// Applies the leader's response.
-    pub(super) fn answered(&mut self, error: ErrorCode, id: i32, knows_durable_ends: bool) {
+    pub(super) fn apply_response(&mut self, error: ErrorCode, id: i32, knows_durable_ends: bool) {
         self.changed.clear();
         let continues = !error.is_error() && id != 0 && (self.epoch == FIRST_EPOCH || id == self.id);
         if !continues {
@@ -129,7 +129,7 @@ mod tests {
 
     type Positions = BTreeMap<TopicIdPartition, FetchPosition>;
 
-    fn ask(session: &mut FetchSessionHandler, requested: &Positions) -> (i32, i32, Vec<i32>, Vec<i32>) {
+    fn next_request(session: &mut FetchSessionHandler, requested: &Positions) -> (i32, i32, Vec<i32>, Vec<i32>) {
         for (id, _) in (0..3).map(|partition| at(partition, 0)) {
             session.set(id, requested.get(&id).copied());
         }
@@ -141,13 +141,13 @@ mod tests {
     #[test]
     fn a_leader_is_known_to_understand_durable_ends_for_one_session() {
         let mut session = FetchSessionHandler::default();
-        session.answered(ErrorCode::None, 0, true);
+        session.apply_response(ErrorCode::None, 0, true);
         assert!(!session.may_fetch_ahead(), "the next request may reach another process");
-        session.answered(ErrorCode::None, 77, true);
-        session.answered(ErrorCode::None, 77, false);
+        session.apply_response(ErrorCode::None, 77, true);
+        session.apply_response(ErrorCode::None, 77, false);
         assert!(session.may_fetch_ahead());
-        session.answered(ErrorCode::FetchSessionIdNotFound, 0, false);
-        session.answered(ErrorCode::None, 78, false);
+        session.apply_response(ErrorCode::FetchSessionIdNotFound, 0, false);
+        session.apply_response(ErrorCode::None, 78, false);
         assert!(!session.may_fetch_ahead());
     }
 
@@ -155,25 +155,29 @@ mod tests {
     fn a_request_names_what_changed() {
         let mut session = FetchSessionHandler::default();
         let first = Positions::from([at(0, 5), at(1, 5)]);
-        assert_eq!(ask(&mut session, &first), (0, 0, vec![0, 1], vec![]));
-        session.answered(ErrorCode::None, 77, false);
-        assert_eq!(ask(&mut session, &first), (77, 1, vec![], vec![]));
-        session.answered(ErrorCode::None, 77, false);
+        assert_eq!(next_request(&mut session, &first), (0, 0, vec![0, 1], vec![]));
+        session.apply_response(ErrorCode::None, 77, false);
+        assert_eq!(next_request(&mut session, &first), (77, 1, vec![], vec![]));
+        session.apply_response(ErrorCode::None, 77, false);
         let next = Positions::from([at(1, 9), at(2, 0)]);
-        assert_eq!(ask(&mut session, &next), (77, 2, vec![1, 2], vec![0]));
+        assert_eq!(next_request(&mut session, &next), (77, 2, vec![1, 2], vec![0]));
         session.end();
-        assert_eq!(ask(&mut session, &next), (77, 0, vec![1, 2], vec![]), "the leader forgets the one for the other");
-        session.answered(ErrorCode::None, 78, false);
-        assert_eq!(ask(&mut session, &next), (78, 1, vec![], vec![]));
-        session.answered(ErrorCode::FetchSessionIdNotFound, 0, false);
-        assert_eq!(ask(&mut session, &next), (0, 0, vec![1, 2], vec![]));
+        assert_eq!(
+            next_request(&mut session, &next),
+            (77, 0, vec![1, 2], vec![]),
+            "the leader forgets the one for the other"
+        );
+        session.apply_response(ErrorCode::None, 78, false);
+        assert_eq!(next_request(&mut session, &next), (78, 1, vec![], vec![]));
+        session.apply_response(ErrorCode::FetchSessionIdNotFound, 0, false);
+        assert_eq!(next_request(&mut session, &next), (0, 0, vec![1, 2], vec![]));
     }
 
     #[test]
     fn a_leader_without_a_place_for_a_session_hears_everything_each_time() {
         let mut session = FetchSessionHandler::default();
         let requested = Positions::from([at(0, 5)]);
-        session.answered(ErrorCode::None, 0, false);
-        assert_eq!(ask(&mut session, &requested), (0, 0, vec![0], vec![]));
+        session.apply_response(ErrorCode::None, 0, false);
+        assert_eq!(next_request(&mut session, &requested), (0, 0, vec![0], vec![]));
     }
 }

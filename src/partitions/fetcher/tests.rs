@@ -17,7 +17,7 @@ use ottla_base::env::memory::MemoryNetwork;
 use ottla_wire::frame::FrameBuffer;
 use ottla_wire::header;
 
-async fn answer(leader: Arc<Partition>, env: Env, request: FetchRequest) -> FetchResponse {
+async fn respond(leader: Arc<Partition>, env: Env, request: FetchRequest) -> FetchResponse {
     let requested = &request.topics[0].partitions[0];
     let wanted = PartitionFetch {
         offset: requested.fetch_offset,
@@ -66,8 +66,8 @@ async fn serve(mut stream: Box<dyn Duplex>, env: Env, leader: Arc<Partition>) {
             header::put_response(&mut out, head.api_key, head.version, head.correlation_id);
             if head.api_key == 1 {
                 let request = FetchRequest::decode(&mut body, head.version).unwrap();
-                let answer = answer(leader.clone(), env.clone(), request).await;
-                answer.encode(&mut out, head.version).unwrap();
+                let response = respond(leader.clone(), env.clone(), request).await;
+                response.encode(&mut out, head.version).unwrap();
             } else {
                 let request = ListOffsetsRequest::decode(&mut body, head.version).unwrap();
                 offset_of(&leader, &request).encode(&mut out, head.version).unwrap();

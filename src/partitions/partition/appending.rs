@@ -213,7 +213,7 @@ impl Partition {
             );
         })?;
         // The wait begins here, in the order of the appends, so that it cannot miss the commit.
-        let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks);
+        let wait = self.begin_ack_wait(appended.epoch, appended.end_offset, acks);
         Ok(Produced { partition: self, appended, wait })
     }
 
@@ -257,7 +257,7 @@ impl Partition {
         };
         let appended: Result<Appended, AppendRefused> = self.env.blocking(append).await;
         let appended = appended?;
-        let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks);
+        let wait = self.begin_ack_wait(appended.epoch, appended.end_offset, acks);
         Ok(Produced { partition: self, appended, wait })
     }
 
@@ -425,7 +425,7 @@ impl Partition {
     }
 
     /// Begins the wait of a producer whose batch ended at `end` in `epoch`.
-    fn begin_ack_wait(&self, (epoch, end): (LeaderEpoch, Offset), acks: Acks) -> AckWait {
+    fn begin_ack_wait(&self, epoch: LeaderEpoch, end: Offset, acks: Acks) -> AckWait {
         let reached = match acks {
             Acks::None => OffsetWait::Over(Ok(())),
             Acks::All if !sabotage::on(sabotage::AcksAllOfOne) => self.committed(epoch, end),
@@ -446,7 +446,8 @@ impl Partition {
         timeout: std::time::Duration,
     ) -> ottla_base::env::BoxFuture<'static, Result<(), ErrorCode>> {
         let partition = self.clone();
-        let mut wait = self.begin_ack_wait(end, acks);
+        let (epoch, end) = end;
+        let mut wait = self.begin_ack_wait(epoch, end, acks);
         Box::pin(async move {
             partition.env.timeout(timeout, wait.wait(&partition)).await;
             wait.outcome(&partition).map(drop)

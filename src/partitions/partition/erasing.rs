@@ -46,7 +46,7 @@ impl Partition {
         let newest = newest_archived(jobs, self.id.topic);
         core.lacked_job = if newest > progress.reached.order { newest } else { 0 };
         if core.lacked_job > 0 {
-            self.replication.archive.ask_for(self.id.topic, progress.reached.order);
+            self.replication.archive.request(self.id.topic, progress.reached.order);
         }
         let is_needed =
             |state: &&JobState| is_mirror || state.completed_ms.is_none() || state.order.id > progress.reached.order;
@@ -73,7 +73,7 @@ impl Partition {
             core.lacked_job = 0;
             core.wake_fetches();
         } else if core.lacked_job > 0 {
-            self.replication.archive.ask_for(self.id.topic, reached);
+            self.replication.archive.request(self.id.topic, reached);
         }
     }
 
@@ -122,7 +122,7 @@ impl Partition {
             let reached = log.rewritten().reached.order;
             let loaded = self.with_loaded_jobs(jobs, reached);
             if newest_archived(&loaded, self.id.topic) > reached {
-                self.replication.archive.ask_for(self.id.topic, reached);
+                self.replication.archive.request(self.id.topic, reached);
                 return Ok(RewriteTurn::Waiting);
             }
             log.begin_rewrite(goal, jobs.open().next().map_or(u32::MAX, |state| state.order.id));
@@ -131,10 +131,10 @@ impl Partition {
             let work = self.begin_work(core, LogWork::Erasure);
             (erasures, core.log_version, work)
         };
-        let rules = (erasures, jobs.retired_below(self.id.topic));
+        let retired_below = jobs.retired_below(self.id.topic);
         let turn = async {
             match earlier_writes.succeeded().await {
-                true => self.take_steps(rules, (log_version, steps), pause).await,
+                true => self.take_steps(erasures, retired_below, log_version, steps, pause).await,
                 false => Ok(RewriteTurn::Waiting),
             }
         };
@@ -143,8 +143,10 @@ impl Partition {
 
     async fn take_steps<F: Future<Output = ()>>(
         self: &Arc<Self>,
-        (erasures, retired_below): (Erasures, u32),
-        (log_version, steps): (u16, u32),
+        erasures: Erasures,
+        retired_below: u32,
+        log_version: u16,
+        steps: u32,
         mut pause: impl FnMut(u64) -> F,
     ) -> Result<RewriteTurn, String> {
         for step in 0..steps {

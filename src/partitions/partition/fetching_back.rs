@@ -43,7 +43,7 @@ impl Partition {
     }
 
     /// Prepends `batches` of `run`, which cover `from..to`, to the local log, which starts at `to`. The jobs up to
-    /// `order` have been applied to them.
+    /// `job` have been applied to them.
     pub async fn prepend(
         self: &Arc<Self>,
         (run, head): (&Run, &RunHead),

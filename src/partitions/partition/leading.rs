@@ -213,7 +213,7 @@ impl Partition {
     fn note_fetch(&self, core: &mut Core, fetch: &FollowerFetch) {
         let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
         if core.tier.is_some() {
-            replicas.note_told_start(fetch.id, core.durable_start);
+            replicas.note_reported_start(fetch.id, core.durable_start);
         }
         if replicas.note_fetch(fetch, log.log_end(), self.now_ms()) {
             // A request that the follower has abandoned may arrive late. Its current session then has to correct this.
@@ -302,7 +302,7 @@ impl Partition {
         let mut core = self.core.lock();
         let Some(replicas) = &mut core.replicas else { return false };
         let members = replicas.isr().len();
-        let settled = replicas.answered(proposal, response);
+        let settled = replicas.apply_response(proposal, response);
         let figures = &self.replication.figures;
         match (settled, response) {
             (ProposalOutcome::Adopted, Ok(response)) => {

@@ -80,7 +80,7 @@ impl Partition {
         };
         let role = self.register(&mut core, registration);
         if let (Some(NewRole::Leading(own)), MirrorStanding::Stopped { at, given }) = (role, standing)
-            && let Err(code) = self.take_over(&mut core, (at, own), given)
+            && let Err(code) = self.take_over(&mut core, at, own, given)
         {
             tracing::error!(partition = %self.name(), %code, "cannot abort the transactions that were open when \
                 mirroring stopped");
@@ -132,7 +132,8 @@ impl Partition {
     fn take_over(
         self: &Arc<Self>,
         core: &mut Core,
-        (noted, own): (PartitionStop, LeaderEpoch),
+        noted: PartitionStop,
+        own: LeaderEpoch,
         given: &[Range<ProducerId>],
     ) -> Result<(), ErrorCode> {
         let now_ms = self.env.wall_ms();

@@ -68,7 +68,7 @@ impl Partition {
         };
         let aborted = found.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset));
         let read = Read { batches: found.batches, aborted: read.aborted.map(|_| aborted.collect()), ..read };
-        let erasures = erasures_in_tier(&image.orders, self.id, found.order);
+        let erasures = erasures_in_tier(&image.orders, self.id, found.job);
         Ok((read, if erasures.end() > ask.from { erasures } else { Erasures::default() }))
     }
 
@@ -163,8 +163,7 @@ impl Partition {
         let search = async {
             loop {
                 let best = local.filter(|_| target == TimeTarget::Largest);
-                let outcome =
-                    self.search_tier(&access.tier, &access.metadata.image(), (local_start, target), best).await;
+                let outcome = self.search_tier(&access.tier, &access.metadata.image(), local_start, target, best).await;
                 let failure = outcome.as_ref().err().map(TierError::to_string);
                 access.tier.meters().note(TierWork::Fetch, self.env.wall_ms(), failure);
                 match outcome {
@@ -180,7 +179,8 @@ impl Partition {
         &self,
         tier: &Tier,
         image: &ClusterImage,
-        (local_start, target): (Offset, TimeTarget),
+        local_start: Offset,
+        target: TimeTarget,
         mut best: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, TierError> {
         let Some(remote) = image.tier.tiered(self.id) else { return Ok(best) };
@@ -228,7 +228,7 @@ impl Partition {
         }
         for run in runs {
             if let Some(least) = least_timestamp(target, best, run.from).filter(|least| *least <= run.max_timestamp) {
-                best = later_in_time(best, self.search_run(packs, run, offsets.start, (target, least)).await?);
+                best = later_in_time(best, self.search_run(packs, run, offsets.start, target, least).await?);
             }
         }
         Ok(best)
@@ -240,7 +240,8 @@ impl Partition {
         packs: &Packs,
         run: &Run,
         start: Offset,
-        (target, least): (TimeTarget, WallMillis),
+        target: TimeTarget,
+        least: WallMillis,
     ) -> Result<Option<FoundRecord>, TierError> {
         let head = Arc::new(packs.head(self.id, run).await?);
         let mut blocks: Vec<_> = head.blocks.iter().enumerate().filter(|(_, block)| block.to > start).collect();

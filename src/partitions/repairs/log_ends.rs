@@ -52,7 +52,7 @@ pub(crate) async fn complete_logs(
     let deadline = env.now() + REPLICA_TIMEOUT;
     loop {
         let others = connect();
-        let round: Vec<_> = searches.into_iter().map(|search| search.ask(&others)).collect();
+        let round: Vec<_> = searches.into_iter().map(|search| search.query(&others)).collect();
         searches = stream::iter(round).buffered(REPLICAS_AT_ONCE).collect().await;
         let Some(unfinished) = searches.iter().find(|search| !search.pending.is_empty()) else { break };
         if env.now() >= deadline {
@@ -82,7 +82,7 @@ fn searches(partitions: &Partitions, image: &ClusterImage, damaged: &[KafkaUuid]
 }
 
 impl LogEndSearch {
-    async fn ask(mut self, others: &OtherReplicas) -> LogEndSearch {
+    async fn query(mut self, others: &OtherReplicas) -> LogEndSearch {
         for broker in std::mem::take(&mut self.pending) {
             let Some(at) = self.partition.position_without_leader(broker) else { continue };
             match others.continuation(self.partition.id(), &at).await {

@@ -13,14 +13,14 @@ use ottla_records::BatchHeader;
 use ottla_storage::log::repairing::DamagedExtent;
 
 /// Skips what is left of every damaged extent. Only a leader does this; its followers then repair themselves from it.
-pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId], &OtherReplicas)) -> SkipOutcome {
+pub(super) async fn skip_all(job: &mut RepairJob, brokers: &[BrokerId], others: &OtherReplicas) -> SkipOutcome {
     let partition = job.repair.partition.clone();
     if partition.leader_epoch().is_none() && !job.unreadable().is_empty() {
         return Err("this broker is no longer the partition leader. Run the command again".into());
     }
     for part in &mut job.extents {
         for &broker in brokers {
-            rescue_ends(&job.repair, part, (broker, others)).await?;
+            rescue_ends(&job.repair, part, broker, others).await?;
         }
     }
     let skipped = job.unreadable();
@@ -42,7 +42,8 @@ pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId
 async fn rescue_ends(
     repair: &LogRepair,
     (extent, live): &mut (DamagedExtent, Range<Offset>),
-    (broker, others): (BrokerId, &OtherReplicas),
+    broker: BrokerId,
+    others: &OtherReplicas,
 ) -> Result<(), String> {
     for is_end in [true, false] {
         // A binary search for the longest readable part. It begins with one offset, which usually fails.

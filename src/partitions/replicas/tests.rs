@@ -75,7 +75,7 @@ impl LeaderState {
         self.replicas.propose_leaving(self.end, &rules).into_iter().map(|id| id.0).collect()
     }
 
-    fn answer(&mut self, response: Result<&[i32], ErrorCode>) -> ProposalOutcome {
+    fn respond(&mut self, response: Result<&[i32], ErrorCode>) -> ProposalOutcome {
         let proposal = self.replicas.proposal().unwrap().clone();
         let partition_epoch = proposal.partition_epoch + 1;
         let leader = Some(BrokerId(1));
@@ -86,7 +86,7 @@ impl LeaderState {
             recovering: false,
             partition_epoch,
         });
-        let outcome = self.replicas.answered(&proposal, &response);
+        let outcome = self.replicas.apply_response(&proposal, &response);
         self.update_high_watermark();
         outcome
     }
@@ -126,7 +126,7 @@ fn a_lagging_follower_leaves_when_the_controller_confirms() {
     assert_eq!(leader.proposed(), [(1, 10), (2, 20)]);
     assert_eq!(leader.high_watermark, 0, "until the controller confirms it, the larger ISR counts");
     assert_eq!(leader.expire(), [0i32; 0], "one change at a time");
-    assert_eq!(leader.answer(Ok(&[1, 2])), ProposalOutcome::Adopted);
+    assert_eq!(leader.respond(Ok(&[1, 2])), ProposalOutcome::Adopted);
     assert_eq!(leader.high_watermark, 10);
 }
 
@@ -171,7 +171,7 @@ fn a_follower_joins_when_it_has_caught_up() {
     leader.append(5);
     leader.fetch(2, 15).unwrap();
     assert_eq!(leader.high_watermark, 10, "a follower that is joining counts already");
-    assert_eq!(leader.answer(Err(ErrorCode::IneligibleReplica)), ProposalOutcome::Dropped);
+    assert_eq!(leader.respond(Err(ErrorCode::IneligibleReplica)), ProposalOutcome::Dropped);
     assert_eq!(leader.high_watermark, 10, "the high watermark waits for a follower that has caught up");
     leader.active = ActiveBrokers::new([(BrokerId(1), 10), (BrokerId(2), 20)]);
     leader.update_high_watermark();
@@ -185,9 +185,9 @@ fn a_follower_that_stays_ineligible_does_not_hold_the_high_watermark() {
     assert_eq!(leader.fetch(3, 10), Ok(true));
     leader.append(5);
     leader.fetch(2, 15).unwrap();
-    leader.answer(Err(ErrorCode::IneligibleReplica));
+    leader.respond(Err(ErrorCode::IneligibleReplica));
     assert_eq!((leader.fetch(3, 10), leader.high_watermark), (Ok(true), 10));
-    leader.answer(Err(ErrorCode::IneligibleReplica));
+    leader.respond(Err(ErrorCode::IneligibleReplica));
     assert_eq!((leader.fetch(3, 10), leader.high_watermark), (Ok(false), 15));
 }
 
@@ -197,7 +197,7 @@ fn a_new_member_has_the_lag_time_to_fetch_the_rest() {
     leader.fetch(2, 10).unwrap();
     leader.append(5);
     assert_eq!(leader.fetch(3, 10), Ok(true), "the high watermark is at 10, the end at 15");
-    assert_eq!(leader.answer(Ok(&[1, 2, 3])), ProposalOutcome::Adopted);
+    assert_eq!(leader.respond(Ok(&[1, 2, 3])), ProposalOutcome::Adopted);
     leader.fetch(2, 15).unwrap();
     assert!(leader.expire().is_empty());
     leader.now_ms += LAG + 1;
@@ -226,7 +226,7 @@ fn an_unclear_answer_leaves_the_proposal_pending() {
     for code in [ErrorCode::InvalidUpdateVersion, ErrorCode::FencedLeaderEpoch, ErrorCode::NewLeaderElected] {
         let mut leader = LeaderState::new(&[1, 2], 10);
         leader.fetch(3, 10).unwrap();
-        assert_eq!(leader.answer(Err(code)), ProposalOutcome::Unknown);
+        assert_eq!(leader.respond(Err(code)), ProposalOutcome::Unknown);
         assert_eq!(leader.expire(), [0i32; 0]);
         leader.replicas.apply_registration(&registration(&[1, 2], 0));
         assert!(leader.replicas.proposal().is_some(), "an image without the change");
@@ -236,10 +236,10 @@ fn an_unclear_answer_leaves_the_proposal_pending() {
     let mut leader = LeaderState::new(&[1, 2], 10);
     leader.fetch(3, 10).unwrap();
     let proposal = leader.replicas.proposal().unwrap().clone();
-    assert_eq!(leader.answer(Err(ErrorCode::NotController)), ProposalOutcome::Retry);
+    assert_eq!(leader.respond(Err(ErrorCode::NotController)), ProposalOutcome::Retry);
     assert_eq!(leader.replicas.proposal(), Some(&proposal));
     leader.replicas.apply_registration(&registration(&[1, 3], 4));
-    assert_eq!(leader.replicas.answered(&proposal, &Err(ErrorCode::NotController)), ProposalOutcome::Outdated);
+    assert_eq!(leader.replicas.apply_response(&proposal, &Err(ErrorCode::NotController)), ProposalOutcome::Outdated);
     leader.replicas.apply_registration(&registration(&[1, 2], 3));
     assert_eq!(leader.replicas.isr(), ids(&[1, 3]), "an older image");
 }
@@ -285,7 +285,7 @@ fn an_uncleanly_elected_leader_reports_once_that_it_has_recovered() {
     let proposal = leader.replicas.proposal().unwrap().clone();
     assert_eq!(proposal.isr, [(BrokerId(1), 10)]);
     // The controller refuses for now.
-    assert_eq!(leader.replicas.answered(&proposal, &Err(ErrorCode::IneligibleReplica)), ProposalOutcome::Dropped);
+    assert_eq!(leader.replicas.apply_response(&proposal, &Err(ErrorCode::IneligibleReplica)), ProposalOutcome::Dropped);
     assert!(leader.replicas.propose_recovered(&rules));
     let proposal = leader.replicas.proposal().unwrap().clone();
     let response = AlteredPartition {
@@ -295,7 +295,7 @@ fn an_uncleanly_elected_leader_reports_once_that_it_has_recovered() {
         recovering: false,
         partition_epoch: 1,
     };
-    assert_eq!(leader.replicas.answered(&proposal, &Ok(response)), ProposalOutcome::Adopted);
+    assert_eq!(leader.replicas.apply_response(&proposal, &Ok(response)), ProposalOutcome::Adopted);
     assert!(!leader.replicas.propose_recovered(&rules));
 }
 

@@ -52,6 +52,13 @@ struct Tracked {
     waits_until_ms: Option<u64>,
 }
 
+/// The offsets from `first` to `last`, both included.
+#[derive(Clone, Copy)]
+struct InclusiveOffsets {
+    first: Offset,
+    last: Offset,
+}
+
 /// Which member holds the records, and until when.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct RecordLock {
@@ -190,8 +197,8 @@ impl SharePartition {
                 continue;
             }
             // The log has no records at the offsets that the read skipped.
-            self.give_up((next, batch.first - 1), requested.read.until, limits);
-            let range = (next.max(batch.first), batch.last);
+            self.give_up(InclusiveOffsets { first: next, last: batch.first - 1 }, requested.read.until, limits);
+            let range = InclusiveOffsets { first: next.max(batch.first), last: batch.last };
             if batch.is_deliverable {
                 self.acquire_batch(range, requested, limits, now_ms, &mut acquired);
             } else {
@@ -212,7 +219,7 @@ impl SharePartition {
     /// Acquires the available records of one log batch for a consumer.
     fn acquire_batch(
         &mut self,
-        (first, last): (Offset, Offset),
+        InclusiveOffsets { first, last }: InclusiveOffsets,
         requested: &AcquireRequest<'_>,
         limits: &DeliveryLimits,
         now_ms: u64,
@@ -243,7 +250,7 @@ impl SharePartition {
                 return;
             }
             let last = last.min(first.saturating_add(most - 1));
-            self.lock((first, last), requested.member, now_ms.saturating_add(limits.lock_ms));
+            self.lock(InclusiveOffsets { first, last }, requested.member, now_ms.saturating_add(limits.lock_ms));
             self.events.redelivered += if count > 0 { last - first + 1 } else { 0 };
             acquired.push(AcquiredRange { first, last, count: count.saturating_add(1) });
             if let Some(suspects_left) = &mut acquired.suspects_left {
@@ -253,7 +260,7 @@ impl SharePartition {
         acquired.has_more = records(acquired) < requested.records_max;
     }
 
-    fn lock(&mut self, (first, last): (Offset, Offset), member: &Arc<str>, until_ms: u64) {
+    fn lock(&mut self, InclusiveOffsets { first, last }: InclusiveOffsets, member: &Arc<str>, until_ms: u64) {
         let lock = Some(RecordLock { member: member.clone(), until_ms });
         self.records.change(first, last, |known| {
             let (before, together) = known.map_or((0, 0), |known| (known.count, known.together));
@@ -271,7 +278,7 @@ impl SharePartition {
     }
 
     /// Archives offsets that have no record for this group.
-    fn give_up(&mut self, (first, last): (Offset, Offset), until: Offset, limits: &DeliveryLimits) {
+    fn give_up(&mut self, InclusiveOffsets { first, last }: InclusiveOffsets, until: Offset, limits: &DeliveryLimits) {
         let last = if self.has_room(until, limits) { last } else { last.min(self.end - 1) };
         if first > last || first > self.end {
             return;

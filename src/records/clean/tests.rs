@@ -31,7 +31,7 @@ fn cleaned(batch: &Bytes, horizon: Horizon, kept: &'static [Offset]) -> Cleaned 
     clean(batch, BatchKind::Data, false, horizon, &mut only(kept)).unwrap()
 }
 
-fn anew(cleaned: Cleaned) -> Bytes {
+fn expect_rewritten(cleaned: Cleaned) -> Bytes {
     match cleaned {
         Cleaned::Rewritten(batch) => {
             assert!(crc_matches(&batch));
@@ -54,7 +54,7 @@ fn what_stays_keeps_its_place_and_its_time_in_every_codec() {
     let all = [("a", Some("1")), ("b", Some("2")), ("a", Some("3")), ("c", Some("4"))];
     for codec in Codec::ALL {
         let old = batch(codec, &all);
-        let new = anew(cleaned(&old, HORIZON, &[101, 102]));
+        let new = expect_rewritten(cleaned(&old, HORIZON, &[101, 102]));
         assert_eq!(read(&new), read(&old)[1..3]);
         let before = BatchHeader::parse(&old).unwrap();
         let after = BatchHeader::parse(&new).unwrap();
@@ -82,18 +82,18 @@ fn a_batch_that_loses_nothing_stays_as_it_is() {
 #[test]
 fn tombstones_get_a_horizon_and_go_when_it_has_passed() {
     let old = batch(Codec::Zstd, &[("a", Some("1")), ("b", None)]);
-    let first = anew(cleaned(&old, HORIZON, &[100, 101]));
+    let first = expect_rewritten(cleaned(&old, HORIZON, &[100, 101]));
     assert_eq!(BatchHeader::parse(&first).unwrap().delete_horizon_ms(), Some(NOW + 500));
     assert_eq!(read(&first), read(&old), "times are as they were");
     let later = |now_ms| Horizon { now_ms, ..HORIZON };
     assert_eq!(cleaned(&first, later(NOW + 499), &[100, 101]), Cleaned::Unchanged);
-    let second = anew(cleaned(&first, later(NOW + 500), &[100, 101]));
+    let second = expect_rewritten(cleaned(&first, later(NOW + 500), &[100, 101]));
     assert_eq!(read(&second), read(&old)[..1]);
     assert_eq!(BatchHeader::parse(&second).unwrap().delete_horizon_ms(), Some(NOW + 500));
-    let superseded = anew(cleaned(&first, HORIZON, &[101]));
+    let superseded = expect_rewritten(cleaned(&first, HORIZON, &[101]));
     assert_eq!(read(&superseded), read(&old)[1..], "a superseded value beside it goes at once");
     let alone = batch(Codec::None, &[("b", None)]);
-    let stamped = anew(cleaned(&alone, HORIZON, &[100]));
+    let stamped = expect_rewritten(cleaned(&alone, HORIZON, &[100]));
     assert_eq!(cleaned(&stamped, later(NOW + 500), &[100]), Cleaned::Removed);
     assert_eq!(cleaned(&alone, HORIZON, &[]), Cleaned::Removed, "a superseded tombstone has no horizon");
 }
@@ -102,7 +102,7 @@ fn tombstones_get_a_horizon_and_go_when_it_has_passed() {
 fn a_header_stays_where_it_is_needed() {
     let old = batch(Codec::Gzip, &[("a", None), ("b", Some("2"))]);
     let mut nothing = only(&[]);
-    let empty = anew(clean(&old, BatchKind::Data, true, HORIZON, &mut nothing).unwrap());
+    let empty = expect_rewritten(clean(&old, BatchKind::Data, true, HORIZON, &mut nothing).unwrap());
     let header = BatchHeader::parse(&empty).unwrap();
     assert_eq!((empty.len(), header.records_count, header.codec()), (61, 0, Ok(Codec::None)));
     assert_eq!((header.base_offset, header.last_offset(), header.last_sequence()), (100, 101, 41));
@@ -134,7 +134,7 @@ fn records_without_a_key_go() {
     builder.push(0, None, Some(b"x"), &[]);
     builder.push(0, Some(b"k"), Some(b"x"), &[]);
     let mut all = |_: &[u8], _: Offset| true;
-    let new = anew(clean(&builder.build(), BatchKind::Data, false, HORIZON, &mut all).unwrap());
+    let new = expect_rewritten(clean(&builder.build(), BatchKind::Data, false, HORIZON, &mut all).unwrap());
     assert_eq!(read(&new).iter().map(|record| record.0).collect::<Vec<_>>(), [1]);
 }
 
@@ -191,13 +191,13 @@ fn a_spent_marker_gets_a_horizon_too() {
         clean(batch, kind, keep_empty, Horizon { now_ms, ..HORIZON }, &mut nothing).unwrap()
     };
     assert_eq!(of(&old, BatchKind::Marker, false, NOW), Cleaned::Unchanged);
-    let stamped = anew(of(&old, BatchKind::SpentMarker, false, NOW));
+    let stamped = expect_rewritten(of(&old, BatchKind::SpentMarker, false, NOW));
     assert_eq!(BatchHeader::parse(&stamped).unwrap().delete_horizon_ms(), Some(NOW + 500));
     assert_eq!(EndMarker::read(&stamped), EndMarker::read(&old));
     assert_eq!(of(&stamped, BatchKind::SpentMarker, false, NOW + 499), Cleaned::Unchanged);
     assert_eq!(of(&stamped, BatchKind::Marker, false, NOW + 500), Cleaned::Unchanged, "not while data is left");
     assert_eq!(of(&stamped, BatchKind::SpentMarker, false, NOW + 500), Cleaned::Removed);
-    let empty = anew(of(&stamped, BatchKind::SpentMarker, true, NOW + 500));
+    let empty = expect_rewritten(of(&stamped, BatchKind::SpentMarker, true, NOW + 500));
     assert_eq!(BatchHeader::parse(&empty).unwrap().records_count, 0);
     assert_eq!(kinds(std::slice::from_ref(&empty), &AbortedRanges::default()), [BatchKind::SpentMarker]);
     assert_eq!(EndMarker::read(&empty), Ok(None));

@@ -63,7 +63,7 @@ pub(super) async fn create(mut call: V2Call) -> V2Response {
     let habits = habits(&fields, instances.settings.request_timeout)?;
     let [for_group, for_records] = [(); 2].map(|()| caller.own_client("ottla-rest-consumer"));
     let key = InstanceKey { principal: Arc::clone(caller.owner()), group: group.clone(), name: name.clone() };
-    instances.add((key, caller), habits, GroupConsumer::new(for_group, for_records, settings))?;
+    instances.add(key, caller, habits, GroupConsumer::new(for_group, for_records, settings))?;
     let path = format!("consumers/{}/instances/{}", encode_segment(group), encode_segment(&name));
     call.json(&json!({ "instance_id": name, "base_uri": format!("{}/{path}", call.proxy.base_url(&call.request)) }))
 }

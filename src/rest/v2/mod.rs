@@ -10,4 +10,4 @@ mod reads;
 mod rendering;
 mod routes;
 
-pub(crate) use routes::answer;
+pub(crate) use routes::respond;

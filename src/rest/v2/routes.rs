@@ -42,7 +42,7 @@ const ROUTES: &[WebRoute<V2Handler>] = routes! {
     POST   "/consumers/{group}/instances/{instance}/positions/end"        positions::seek_to_end,
 };
 
-pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> V2Response {
+pub(crate) async fn respond(proxy: Arc<RestProxy>, request: ServedRequest) -> V2Response {
     let (row, parameters) = route(ROUTES, &request)?;
     (row.handler)(V2Call::new(proxy, request, parameters)?).await
 }

@@ -11,20 +11,21 @@ const BROKER: &str = "KafkaBroker";
 
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
     let url = format!("{}/v3/clusters", call.request.base_url());
-    Ok(ResourceList::new(CLUSTER, &url).answer([cluster(&call).await?]))
+    Ok(ResourceList::new(CLUSTER, &url).into_response([cluster(&call).await?]))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
-    Ok(cluster(&call).await?.answer())
+    Ok(cluster(&call).await?.into_response())
 }
 
 pub(super) async fn list_brokers(call: ClusterCall) -> CallOutcome {
     let brokers = call.client.describe_cluster().await.map_err(refused)?.brokers;
-    Ok(ResourceList::new(BROKER, &call.cluster.below("brokers")).answer(brokers.iter().map(|it| broker(&call, it))))
+    Ok(ResourceList::new(BROKER, &call.cluster.below("brokers"))
+        .into_response(brokers.iter().map(|it| broker(&call, it))))
 }
 
 pub(super) async fn describe_broker(call: ClusterCall) -> CallOutcome {
-    Ok(broker(&call, &live_broker(&call).await?).answer())
+    Ok(broker(&call, &live_broker(&call).await?).into_response())
 }
 
 /// The broker in the path. A broker that is down cannot be distinguished from one that never existed.

@@ -39,14 +39,14 @@ pub(super) async fn list(call: ClusterCall) -> CallOutcome {
     let (kind, link, noun) = naming(&call, &of);
     let configs = configs(&call, &of).await?;
     Ok(ResourceList::new(kind, &link.below(&format!("{noun}s")))
-        .answer(configs.iter().map(|it| config(&call, &of, it))))
+        .into_response(configs.iter().map(|it| config(&call, &of, it))))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
     let of = owner(&call).await?;
     let configs = configs(&call, &of).await?;
     let found = configs.iter().find(|config| config.effective.name == call.name("name")).ok_or_else(not_found)?;
-    Ok(config(&call, &of, found).answer())
+    Ok(config(&call, &of, found).into_response())
 }
 
 pub(super) async fn list_of_brokers(call: ClusterCall) -> CallOutcome {
@@ -55,7 +55,7 @@ pub(super) async fn list_of_brokers(call: ClusterCall) -> CallOutcome {
         let of = ConfigResource::Broker(broker.id);
         list.extend(configs(&call, &of).await?.iter().map(|it| config(&call, &of, it)));
     }
-    Ok(list.answer([]))
+    Ok(list.into_response([]))
 }
 
 /// Lists the settings of all topics, omitting topics whose settings the caller may not see. An error after the first

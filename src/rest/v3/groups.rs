@@ -23,23 +23,23 @@ pub(super) async fn list(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
-    Ok(group(&call, &named_group(&call).await?).answer())
+    Ok(group(&call, &named_group(&call).await?).into_response())
 }
 
 pub(super) async fn list_consumers(call: ClusterCall) -> CallOutcome {
     let members = named_group(&call).await?.members;
     let list = ResourceList::new(CONSUMER, &group_link(&call).below("consumers"));
-    Ok(list.answer(members.iter().map(|member| consumer(&call, member))))
+    Ok(list.into_response(members.iter().map(|member| consumer(&call, member))))
 }
 
 pub(super) async fn describe_consumer(call: ClusterCall) -> CallOutcome {
-    Ok(consumer(&call, &named_member(&call).await?).answer())
+    Ok(consumer(&call, &named_member(&call).await?).into_response())
 }
 
 pub(super) async fn list_assignments(call: ClusterCall) -> CallOutcome {
     let member = named_member(&call).await?;
     let list = ResourceList::new(ASSIGNMENT, &group_link(&call).one("consumer", &member.id).below("assignments"));
-    Ok(list.answer(member.assignment.iter().map(|partition| assignment(&call, &member, partition))))
+    Ok(list.into_response(member.assignment.iter().map(|partition| assignment(&call, &member, partition))))
 }
 
 pub(super) async fn describe_assignment(call: ClusterCall) -> CallOutcome {
@@ -48,7 +48,7 @@ pub(super) async fn describe_assignment(call: ClusterCall) -> CallOutcome {
     if !member.assignment.contains(&partition) {
         return Err(not_found());
     }
-    Ok(assignment(&call, &member, &partition).answer())
+    Ok(assignment(&call, &member, &partition).into_response())
 }
 
 /// Describes the group in the path.

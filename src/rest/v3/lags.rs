@@ -28,13 +28,13 @@ struct PartitionLag<'a> {
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
     let group = named_group(&call).await?;
     let lags = lags(&call, &group, None).await?;
-    Ok(ResourceList::new(LAG, &group_link(&call).below("lags")).answer(lags.iter().map(|it| it.json(&call))))
+    Ok(ResourceList::new(LAG, &group_link(&call).below("lags")).into_response(lags.iter().map(|it| it.json(&call))))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
     let partition = PartitionName::new(call.name("topic"), call.number("partition")?);
     let group = named_group(&call).await?;
-    Ok(lags(&call, &group, Some(&partition)).await?.first().ok_or_else(not_found)?.json(&call).answer())
+    Ok(lags(&call, &group, Some(&partition)).await?.first().ok_or_else(not_found)?.json(&call).into_response())
 }
 
 pub(super) async fn summarize(call: ClusterCall) -> CallOutcome {
@@ -56,7 +56,7 @@ pub(super) async fn summarize(call: ClusterCall) -> CallOutcome {
         .with("max_lag_topic_name", &worst.of.topic)
         .with("max_lag_partition_id", worst.of.partition)
         .link("max_lag_partition", call.cluster.partition(&worst.of.topic, worst.of.partition).url);
-    Ok(summary.answer())
+    Ok(summary.into_response())
 }
 
 /// The lags in all partitions or in `only` one, the largest first. It is an error if there is none.

@@ -98,7 +98,7 @@ const ROUTES: &[WebRoute<CallHandler>] = routes! {
 };
 
 /// Handles a request whose path begins with `/v3`.
-pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> CallOutcome {
+pub(crate) async fn respond(proxy: Arc<RestProxy>, request: ServedRequest) -> CallOutcome {
     let (row, values) = route(ROUTES, &request)?;
     let call = ClusterCall::new(proxy, request, row.path, values)?;
     (row.handler)(call).await

@@ -25,11 +25,11 @@ const BOTH_ENDS: &str = "earliest_and_latest";
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
     let topic = call.topic(false).await?;
     let list = ResourceList::new(PARTITION, &call.cluster.one("topic", &topic.name).below("partitions"));
-    Ok(list.answer(topic.partitions.iter().map(|it| partition(&call, &topic.name, it))))
+    Ok(list.into_response(topic.partitions.iter().map(|it| partition(&call, &topic.name, it))))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
-    Ok(partition(&call, call.name("topic"), &named_partition(&call).await?).answer())
+    Ok(partition(&call, call.name("topic"), &named_partition(&call).await?).into_response())
 }
 
 pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
@@ -47,14 +47,14 @@ pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
         let found = call.client.offsets_at(&requested, Visible::Everything).await.into_values().next();
         response = response.with(name, found.ok_or_else(unknown_topic)?.map_err(refused)?);
     }
-    Ok(response.answer())
+    Ok(response.into_response())
 }
 
 pub(super) async fn list_replicas(call: ClusterCall) -> CallOutcome {
     let topic = call.name("topic");
     let found = named_partition(&call).await?;
     let list = ResourceList::new(REPLICA, &call.cluster.partition(topic, found.index).below("replicas"));
-    Ok(list.answer(found.replicas.iter().map(|broker| replica(&call, topic, &found, *broker))))
+    Ok(list.into_response(found.replicas.iter().map(|broker| replica(&call, topic, &found, *broker))))
 }
 
 pub(super) async fn describe_replica(call: ClusterCall) -> CallOutcome {
@@ -63,7 +63,7 @@ pub(super) async fn describe_replica(call: ClusterCall) -> CallOutcome {
     if !found.replicas.contains(&broker) {
         return Err(not_found());
     }
-    Ok(replica(&call, call.name("topic"), &found, broker).answer())
+    Ok(replica(&call, call.name("topic"), &found, broker).into_response())
 }
 
 /// Lists a broker's replicas, limited to the topics that the caller may describe.
@@ -89,7 +89,7 @@ pub(super) async fn list_reassignments(call: ClusterCall) -> CallOutcome {
             list.extend(ongoing.iter().map(|it| reassignment(&call, &topic, it, "reassignments")));
         }
     }
-    Ok(list.answer([]))
+    Ok(list.into_response([]))
 }
 
 pub(super) async fn describe_reassignment(call: ClusterCall) -> CallOutcome {
@@ -97,7 +97,7 @@ pub(super) async fn describe_reassignment(call: ClusterCall) -> CallOutcome {
     let index = call.number("partition")?;
     let ongoing = call.client.reassignments().await.map_err(refused)?.remove(topic).unwrap_or_default();
     let found = ongoing.iter().find(|it| it.partition_index == index).ok_or_else(not_found)?;
-    Ok(reassignment(&call, topic, found, "reassignment").answer())
+    Ok(reassignment(&call, topic, found, "reassignment").into_response())
 }
 
 /// Describes the partition in the path.

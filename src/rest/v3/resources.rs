@@ -99,7 +99,7 @@ impl ResourceJson {
     }
 
     /// Converts this object into a response with status 200.
-    pub fn answer(mut self) -> WebResponse {
+    pub fn into_response(mut self) -> WebResponse {
         self.0.push(b'}');
         WebResponse::new(200, JSON, self.0)
     }
@@ -159,7 +159,7 @@ impl ResourceList {
         let mut resources = resources.peekable();
         self.extend(resources.by_ref().take(RESOURCES_A_PIECE));
         if resources.peek().is_none() {
-            return self.answer([]);
+            return self.into_response([]);
         }
         let mut open = Some((self, memory));
         let pieces = std::iter::from_fn(move || {
@@ -171,7 +171,7 @@ impl ResourceList {
     }
 
     /// Appends `resources` and converts the list into a response with status 200.
-    pub fn answer(mut self, resources: impl IntoIterator<Item = ResourceJson>) -> WebResponse {
+    pub fn into_response(mut self, resources: impl IntoIterator<Item = ResourceJson>) -> WebResponse {
         self.extend(resources);
         WebResponse::new(200, JSON, self.close())
     }

@@ -28,14 +28,14 @@ const CATCHING_UP: RetryPolicy = RetryPolicy {
 /// Internal topics are left out, though each can be described.
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
     let memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
-    let topics = call.client.describe_topics(None, asks_for_operations(&call)).await.map_err(refused)?;
+    let topics = call.client.describe_topics(None, requests_operations(&call)).await.map_err(refused)?;
     let list = ResourceList::new(TOPIC, &call.cluster.below("topics"));
     let topics = topics.into_iter().filter(|topic| !topic.is_internal);
     Ok(list.stream(topics.map(move |topic| described(&call, &topic)), memory))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
-    Ok(described(&call, &call.topic(asks_for_operations(&call)).await?).answer())
+    Ok(described(&call, &call.topic(requests_operations(&call)).await?).into_response())
 }
 
 pub(super) async fn create(mut call: ClusterCall) -> CallOutcome {
@@ -50,7 +50,7 @@ pub(super) async fn create(mut call: ClusterCall) -> CallOutcome {
     let location = call.cluster.one("topic", &plan.name).url;
     let created = TopicDescription { name: plan.name, is_internal: false, partitions: vec![], operations: vec![] };
     let status = if validate_only { 200 } else { 201 };
-    Ok(topic(&call, &created, size).answer().with_status(status).with_header("location", &location))
+    Ok(topic(&call, &created, size).into_response().with_status(status).with_header("location", &location))
 }
 
 pub(super) async fn grow(mut call: ClusterCall) -> CallOutcome {
@@ -59,7 +59,7 @@ pub(super) async fn grow(mut call: ClusterCall) -> CallOutcome {
     call.client.create_partitions(&[more]).await.map_err(refused)?;
     await_change(&call, call.name("topic"), |partitions| partitions >= total).await;
     let grown = call.topic(false).await?;
-    Ok(topic(&call, &grown, TopicSize { partitions: total, ..topic_size(&grown) }).answer())
+    Ok(topic(&call, &grown, TopicSize { partitions: total, ..topic_size(&grown) }).into_response())
 }
 
 pub(super) async fn delete(call: ClusterCall) -> CallOutcome {
@@ -69,7 +69,7 @@ pub(super) async fn delete(call: ClusterCall) -> CallOutcome {
 }
 
 /// Confluent's list spells the parameter in one way, and its single topic in the other.
-fn asks_for_operations(call: &ClusterCall) -> bool {
+fn requests_operations(call: &ClusterCall) -> bool {
     ["include_authorized_operations", "includeAuthorizedOperations"].iter().any(|name| call.request.query.flag(name))
 }
 

@@ -1,7 +1,8 @@
-//! Whether one Avro schema reads what another wrote, as Java's `SchemaCompatibility` judges and Confluent words it.
+//! Checks whether one Avro schema can read data written with another. The rules are those of Java's
+//! `SchemaCompatibility`, and the messages are Confluent's.
 //!
-//! Invariants: a pair of types is judged once and explained once. A pair that is under comparison counts as compatible,
-//! and as in Java, what was judged meanwhile is not judged again.
+//! Invariants: each pair of types is checked once and reported once. A pair that is still being compared counts as
+//! compatible and, as in Java, results reached under that assumption are not checked again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +11,10 @@ use super::types::{clipped, name_steps, split_name};
 use crate::budget::WorkBudget;
 use crate::terms::{Incompatibility, SchemaError};
 
-/// What it costs to remember a verdict, most of it for its memory.
+/// The cost in steps of caching a result, mostly to account for its memory.
 const VERDICT_STEPS: usize = 8;
-/// Java compares the fields of a record with those of every record in a union. That can only matter where an alias is
-/// ambiguous, and is too much work in a union of more branches than these.
+/// Java compares a record's fields with those of every record in a union. That matters only where an alias is
+/// ambiguous, and is too expensive in a union with more branches than this.
 const BRANCHES_SEARCHED_MAX: usize = 32;
 const READER: &str = Incompatibility::READER;
 const WRITER: &str = Incompatibility::WRITER;
@@ -36,7 +37,7 @@ enum AvroVerdict {
     Explained,
 }
 
-/// A part of the path to a finding.
+/// One segment of the path to an incompatibility.
 enum AvroStep {
     Key(&'static str),
     Place(usize),
@@ -47,7 +48,7 @@ struct AvroComparison<'a> {
     writer: &'a AvroTypes,
     verdicts: BTreeMap<(AvroId, AvroId), AvroVerdict>,
     path: Vec<AvroStep>,
-    /// While the branches of a union are tried, a mismatch is no finding.
+    /// True while the branches of a union are being tried, when a mismatch is not reported.
     is_trying: bool,
     found: Vec<Incompatibility>,
     budget: &'a mut WorkBudget,
@@ -74,7 +75,8 @@ impl AvroComparison<'_> {
         }
     }
 
-    /// Unions do not count for the depth: none is directly inside another.
+    /// Compares a pair one nesting level down. Unions do not count toward the depth, because a union never directly
+    /// contains another.
     fn nested(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
         self.budget.enter()?;
         let fits = self.remembered(reader, writer);
@@ -138,7 +140,7 @@ impl AvroComparison<'_> {
         Ok(fits)
     }
 
-    /// Also true if one of the two has no name.
+    /// True if the names match, directly or through an alias, or if either type is unnamed.
     fn is_named_alike(&mut self, ours: &AvroNode, theirs: &AvroNode) -> Result<bool, SchemaError> {
         let (Some(ours), Some(theirs)) = (&ours.naming, &theirs.naming) else { return Ok(true) };
         self.budget.spend(ours.full_name.len() / 64 + (1 + ours.aliases.len()) * (1 + theirs.full_name.len() / 64))?;
@@ -173,13 +175,13 @@ impl AvroComparison<'_> {
         let name = clipped(&field.name);
         match (places.next(), places.next(), &self.reader[field.type_id].kind) {
             (Some(&at), None, _) => self.inner("type", field.type_id, written.fields[at].type_id),
-            // Java gives up the whole comparison here, also in a branch that is only tried.
+            // Java aborts the whole comparison here, even in a branch that is only being tried.
             (Some(_), Some(_), _) => Ok(self.report("AMBIGUOUS_FIELD_ALIAS", None, |path| {
                 let what = format!("The field '{name}' at path '{path}' in the {READER} schema");
                 (format!("{what} matches several fields in the {WRITER} schema by its name and aliases"), name.into())
             })),
             _ if field.default.is_some() => Ok(true),
-            // Java compares such an enum with the writer's record, and so finds a mismatch of types.
+            // Java compares such an enum with the writer's record, and so reports a type mismatch.
             (_, _, AvroKind::Enum(symbols)) if symbols.default.is_some() => self.inner("type", field.type_id, writer),
             _ => Ok(self.mismatch("READER_FIELD_MISSING_DEFAULT_VALUE", None, |path| {
                 let what = format!("The field '{name}' at path '{path}' in the {READER} schema");
@@ -221,7 +223,8 @@ impl AvroComparison<'_> {
         result
     }
 
-    /// Reports a finding unless a branch is being tried. Returns the verdict, which is false.
+    /// Reports an incompatibility, unless a branch is only being tried. Always returns false, as the result of the
+    /// comparison.
     fn mismatch(
         &mut self,
         name: &'static str,
@@ -231,7 +234,8 @@ impl AvroComparison<'_> {
         !self.is_trying && self.report(name, key, words)
     }
 
-    /// `words` gives the description and the additional information for a path, which ends with `key`.
+    /// Reports an incompatibility. `words` builds the description and the additional information from the path, which
+    /// ends with `key`.
     fn report(&mut self, name: &'static str, key: Option<&str>, words: impl FnOnce(&str) -> (String, String)) -> bool {
         if self.found.len() < Incompatibility::COUNT_MAX {
             let steps = self.path.iter().map(|step| match step {

@@ -1,8 +1,9 @@
-//! From Avro's binary encoding to readable JSON, or to its JSON encoding as Java's `JsonEncoder` writes it. Bytes
-//! behind the value are ignored.
+//! Converts Avro's binary encoding to readable JSON, or to Avro's JSON encoding as Java's `JsonEncoder` writes it.
+//! Trailing bytes after the value are ignored.
 //!
-//! Invariants: the text is no deeper than [`Json::DEPTH_MAX`], and its size is bounded by that of the payload, although
-//! nulls and empty records take no bytes. Nothing is allocated for a count or a length that the payload only claims.
+//! Invariants: the output is nested no deeper than [`Json::DEPTH_MAX`], and its size is bounded by the payload size,
+//! even though nulls and empty records take no bytes. Nothing is allocated based on a count or length that the payload
+//! merely claims.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -19,7 +20,7 @@ use crate::terms::SchemaError;
 const TEXT_BYTES_FREE: usize = 1 << 20;
 const TEXT_BYTES_PER_BYTE: usize = 256;
 
-/// With the `logical` type of each node, the JSON is readable.
+/// Decodes a payload. If the `logical` type of each node is given, the output is readable JSON.
 pub(super) fn decode(
     types: &AvroTypes,
     logical: Option<&[Option<AvroLogical>]>,
@@ -31,7 +32,7 @@ pub(super) fn decode(
     let text_bytes_max = TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE * payload.len();
     let mut decoder = AvroDecoder { types, logical, rest: payload, out, start, text_bytes_max, paid_bytes: 0, budget };
     let result = match types[types.root].kind {
-        // Confluent's serializers write a record that is nothing but bytes without their length.
+        // When the whole schema is `bytes`, Confluent's serializers omit the length prefix.
         AvroKind::Bytes => decoder.bytes(types.root, payload.len()),
         _ => decoder.value(types.root, 0),
     };
@@ -107,7 +108,7 @@ impl<'a> AvroDecoder<'a> {
         self.logical?[id]
     }
 
-    /// Names the branch only if the value alone could be read as another one.
+    /// Writes a union value, naming the branch only if the value alone could be read as another branch.
     fn plain_branch(&mut self, branches: &[AvroId], chosen: AvroId, depth: usize) -> Result<(), SchemaError> {
         let types = self.types;
         let start = self.out.len();
@@ -168,7 +169,7 @@ impl<'a> AvroDecoder<'a> {
         }
     }
 
-    /// Counts one step, and those for the text since the last call.
+    /// Charges the budget for one step, plus the text written since the last call.
     fn pay(&mut self) -> Result<(), SchemaError> {
         let text_bytes = self.out.len() - self.start;
         if text_bytes > self.text_bytes_max {

@@ -1,5 +1,5 @@
-//! The JSON values in an Avro schema, which are defaults and attributes: how Java reads them, which defaults are valid,
-//! and what Confluent's normalisation makes of them.
+//! The JSON values in an Avro schema, namely defaults and attributes: how Java reads them, which defaults are valid,
+//! and how Confluent normalizes them.
 
 use super::types::{AvroAttributes, AvroId, AvroKind, AvroNode, AvroRecord, AvroTypes, clipped, name_steps};
 use crate::budget::WorkBudget;
@@ -10,10 +10,11 @@ use crate::terms::SchemaError;
 pub(super) const JAVA_CLASS_KEYS: [&str; 4] =
     ["avro.java.string", "java-class", "java-key-class", "java-element-class"];
 
-/// How Java spells the numbers that JSON lacks. It writes them as strings.
+/// Java's names for the non-finite numbers, which JSON cannot represent. Java writes them as strings.
 pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
-/// Spells each number as Jackson prints it again: what has a fraction or an exponent has become a `double`.
+/// Rewrites each number as Jackson would print it after parsing: a number with a fraction or an exponent becomes a
+/// `double`.
 pub(super) fn respell_numbers(json: &mut Json) {
     match json {
         Json::Number(text) if text == "-0" => *text = "0".into(),
@@ -24,7 +25,7 @@ pub(super) fn respell_numbers(json: &mut Json) {
     }
 }
 
-/// The default of a field of this kind: that of a float or double may be written as a string.
+/// Reads the default of a field of this kind. The default of a float or double may be written as a string.
 pub(super) fn as_read(value: &Json, kind: &AvroKind) -> Json {
     let (Json::String(text), AvroKind::Float | AvroKind::Double) = (value, kind) else { return value.clone() };
     let text = text.trim_matches(|one| one <= ' ');
@@ -35,7 +36,7 @@ pub(super) fn as_read(value: &Json, kind: &AvroKind) -> Json {
     number.map_or_else(|| value.clone(), double)
 }
 
-/// Refuses the first default that does not fit its field, outside the referenced schemas.
+/// Rejects the first default that does not match its field's type. Referenced schemas are not checked.
 pub(super) fn check_all(types: &AvroTypes, budget: &mut WorkBudget) -> Result<(), SchemaError> {
     for node in &types.nodes[types.first_own..] {
         let AvroKind::Record(record) = &node.kind else { continue };
@@ -54,8 +55,8 @@ pub(super) fn check_all(types: &AvroTypes, budget: &mut WorkBudget) -> Result<()
     Ok(())
 }
 
-/// A default as Confluent normalises it: a number takes the spelling of its type, and keys are sorted. Of a union only
-/// the first branch counts, and a number or string of another type is lost.
+/// Normalizes a default as Confluent does: a number is formatted according to its type, and keys are sorted. For a
+/// union, only the first branch is considered, and a number or string of another type is dropped.
 pub(super) fn normalized(types: &AvroTypes, id: AvroId, value: &Json) -> Option<Json> {
     let inner =
         |id: Option<AvroId>, value| id.and_then(|id| normalized(types, id, value)).unwrap_or_else(|| sorted(value));
@@ -94,7 +95,7 @@ pub(super) fn normalized(types: &AvroTypes, id: AvroId, value: &Json) -> Option<
     })
 }
 
-/// The attributes that Confluent's normalisation puts first: those of a logical type that Java takes for valid.
+/// The attributes that Confluent's normalization puts first: those of a logical type that Java considers valid.
 pub(super) fn logical_keys(node: &AvroNode) -> &'static [&'static str] {
     let get = |key: &str| node.attributes.iter().find(|(name, _)| name == key).map(|(_, value)| value);
     let is_text = |key| get(key).is_some_and(|value| value.as_str().is_some());
@@ -140,7 +141,7 @@ pub(super) fn write_value(value: &Json, out: &mut String) {
     });
 }
 
-/// A text that is equal for values that are printed alike, but for the order of their keys.
+/// A string that is equal for values that print identically except for the order of their keys.
 pub(super) fn identity(value: &Json) -> String {
     let mut text = String::new();
     write_value(&sorted(value), &mut text);
@@ -164,7 +165,8 @@ fn double(value: f64) -> Json {
     Json::Number(text)
 }
 
-/// Java asks for little: any string is a symbol or a fixed, and a record may have further keys.
+/// True if a default matches its type. Java's check is lenient: any string is a valid enum symbol or fixed value, and a
+/// record may have extra keys.
 fn fits(types: &AvroTypes, id: AvroId, value: &Json, budget: &mut WorkBudget) -> Result<bool, SchemaError> {
     budget.enter()?;
     let mut fit = |id, value| fits(types, id, value, budget);

@@ -1,5 +1,6 @@
-//! From Avro's JSON encoding to its binary one, as Java's `JsonDecoder` reads it: a union names its branch, and every
-//! field must be there, even one with a default. `readable` has the rules that differ for readable JSON.
+//! Converts Avro's JSON encoding to its binary encoding, following Java's `JsonDecoder`: a union value names its
+//! branch, and every field must be present, even one with a default. The rules that differ for readable JSON are in
+//! `readable`.
 //!
 //! Invariant: the recursion follows the nesting of the value.
 
@@ -16,7 +17,7 @@ pub(super) struct AvroEncoder<'a> {
     pub types: &'a AvroTypes,
     pub input: AvroInput<'a>,
     pub out: &'a mut Vec<u8>,
-    /// The path to the value that was refused, from its end.
+    /// The path to the rejected value, innermost segment first.
     pub failed_in: Vec<String>,
     pub budget: &'a mut WorkBudget,
 }
@@ -29,7 +30,7 @@ impl<'a> AvroEncoder<'a> {
     /// Appends a whole record. The error names the path of the value that does not fit.
     pub fn root(mut self, value: &Json) -> Result<(), SchemaError> {
         let root = self.types.root;
-        // Confluent's serializers write a record that is nothing but bytes without their length.
+        // When the whole schema is `bytes`, Confluent's serializers omit the length prefix.
         if matches!(self.types[root].kind, AvroKind::Bytes)
             && let Json::String(text) = self.underlying(root, value)?.as_ref().unwrap_or(value)
         {
@@ -133,7 +134,7 @@ impl<'a> AvroEncoder<'a> {
             self.member(&field.name, field.type_id, &members[at].1)?;
             last = last.max(at);
         }
-        // Java passes over the keys that follow the last field, and refuses those before it.
+        // Java ignores unknown keys after the last field, and rejects those before it.
         match unused.into_iter().find(|(_, at)| *at < last) {
             Some((key, _)) => Err(SchemaError(format!("Unknown field {}", clipped(key)))),
             None => Ok(()),
@@ -151,7 +152,8 @@ impl<'a> AvroEncoder<'a> {
         Ok(())
     }
 
-    /// Java would write a question mark for a character that is no byte.
+    /// Appends each character as one byte. A character above U+00FF is rejected, whereas Java would write a question
+    /// mark.
     fn code_points(&mut self, text: &str) -> Result<(), SchemaError> {
         self.budget.spend(text.len() / 16)?;
         for one in text.chars() {
@@ -161,7 +163,7 @@ impl<'a> AvroEncoder<'a> {
         Ok(())
     }
 
-    /// An empty block would be the end.
+    /// Writes a block's item count, unless it is zero: an empty block marks the end of the array or map.
     fn begin_block(&mut self, count: usize) {
         if count > 0 {
             self.count(count);
@@ -182,13 +184,14 @@ impl<'a> AvroEncoder<'a> {
     }
 }
 
-/// `1.0` and `1e3` are integers too, as far as a double tells them from their neighbours.
+/// Reads an integer. `1.0` and `1e3` are integers too, within the range in which a double distinguishes adjacent
+/// integers.
 fn integer(value: &Json) -> Option<i64> {
     let is_exact = |number: &f64| number.fract() == 0.0 && number.abs() <= (1u64 << 53) as f64;
     value.as_i64().or_else(|| value.as_f64().filter(is_exact).map(|number| number as i64))
 }
 
-/// What is not finite is a string, as the decoder writes it.
+/// Reads a float or double. Non-finite values are strings, as the decoder writes them.
 fn fraction<F: std::str::FromStr>(value: &Json) -> Option<F> {
     match value {
         Json::Number(text) => text.parse().ok(),

@@ -7,11 +7,11 @@ use super::types::{AvroId, AvroKind};
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-/// Below so many records, arrays and maps are empty and unions are null.
+/// Inside this many nested records, arrays and maps are empty and unions are null.
 const FILLED_DEPTH_MAX: usize = 5;
 
 impl AvroEncoder<'_> {
-    /// `outer` are the records around the value.
+    /// Appends an example value. `outer` lists the records that enclose it.
     pub(super) fn example(&mut self, id: AvroId, now_s: i64, outer: &mut Vec<AvroId>) -> Result<(), SchemaError> {
         self.budget.enter()?;
         let types = self.types;
@@ -55,7 +55,7 @@ impl AvroEncoder<'_> {
                 }
                 outer.pop();
             }
-            // False, zero, the first symbol, or nothing.
+            // A zero byte encodes false, zero, the first symbol, or an empty value.
             _ => self.count(0),
         }
         self.budget.leave();

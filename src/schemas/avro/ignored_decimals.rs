@@ -52,7 +52,8 @@ struct SchemaNode<'a> {
     is_field: bool,
 }
 
-/// Why the decimal that `json` declares has no effect, and the remedy. `None` if it has, or declares none.
+/// Explains why the decimal that `json` declares has no effect, and how to fix it. `None` if the decimal is valid, or
+/// if none is declared.
 fn fault(json: &Json, is_field: bool) -> Option<String> {
     let (key, name) = json.as_object()?.iter().find_map(|(key, value)| {
         let name = value.as_str().filter(|_| key.replace(['_', '-'], "").eq_ignore_ascii_case("logicalType"))?;

@@ -1,6 +1,6 @@
-//! Avro's logical types, and the text of dates and times.
+//! Avro's logical types, and the text form of dates and times.
 //!
-//! Invariant: a number that has no such text, like a date after the year 9999, stays a number.
+//! Invariant: a number that has no text form, such as a date after the year 9999, stays a number.
 
 use prost_types::Timestamp;
 
@@ -26,7 +26,7 @@ pub(super) enum AvroLogical {
     Temporal(AvroTemporal),
 }
 
-/// What an integer counts. Each variant but the first has the number of units per second.
+/// The date or time that an integer represents. Every variant except the first holds the number of units per second.
 #[derive(Clone, Copy)]
 pub(super) enum AvroTemporal {
     Date,
@@ -87,7 +87,7 @@ impl AvroTemporal {
     /// The reverse of [`AvroTemporal::text`]. Rejects a missing or superfluous time zone, and digits that would be
     /// lost.
     pub fn number(self, text: &str) -> Option<i64> {
-        // The library's parser is only for short texts in ASCII.
+        // The library's parser handles only short ASCII strings.
         let text = Some(text).filter(|text| text.is_ascii() && text.len() <= 40)?;
         let has_zone = text.get(10..).is_some_and(|time| time.contains(['Z', 'z', '+', '-']));
         let whole = match self {
@@ -113,7 +113,7 @@ impl AvroTemporal {
         }
     }
 
-    /// What an error says is expected.
+    /// Describes the expected format, for error messages.
     pub fn expected(self) -> String {
         let (what, units) = match self {
             AvroTemporal::Date => return "a date such as \"2026-02-05\"".into(),

@@ -31,13 +31,13 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
 
-/// An Avro schema with the types of all that it refers to.
+/// An Avro schema, including the types of all the schemas that it references.
 pub(crate) struct AvroSchema(AvroTypes);
 
 /// Translates between JSON and Avro's binary encoding.
 pub(crate) struct AvroCodec {
     schema: Arc<AvroSchema>,
-    /// Of each node.
+    /// The logical type of each node.
     logical: Vec<Option<AvroLogical>>,
 }
 
@@ -86,7 +86,7 @@ impl AvroCodec {
         Ok(AvroCodec { schema: schema.clone(), logical: schema.0.nodes.iter().map(AvroLogical::of).collect() })
     }
 
-    /// After an error, `out` is as it was.
+    /// Appends the binary encoding of `value`. On error, `out` is left unchanged.
     pub(crate) fn encode(
         &self,
         style: JsonStyle,
@@ -99,7 +99,7 @@ impl AvroCodec {
         AvroEncoder::new(&self.schema.0, input, out, budget).root(value).inspect_err(|_| out.truncate(start))
     }
 
-    /// After an error, `out` is as it was.
+    /// Appends `payload` as JSON. On error, `out` is left unchanged.
     pub(crate) fn decode(
         &self,
         style: JsonStyle,

@@ -1,7 +1,7 @@
-//! Reads the text of an Avro schema.
+//! Parses the text of an Avro schema.
 //!
-//! Invariants: a name gets its node when it is first mentioned, and its first complete definition fills that node. The
-//! recursion follows the nesting of the JSON, never a name.
+//! Invariants: a name's node is allocated when the name is first mentioned, and is filled in by its first complete
+//! definition. The recursion follows the nesting of the JSON, never a name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +18,9 @@ use crate::terms::{Referenced, SchemaError, Strictness};
 const TYPE_KEYS: [&str; 10] =
     ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "items", "values", "size"];
 const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
-/// The longest array of a JVM.
+/// The maximum length of a JVM array.
 const FIXED_BYTES_MAX: i64 = i32::MAX as i64 - 8;
-/// What a type or field costs, most of it for its memory.
+/// The cost in steps of a type or field, mostly to account for its memory.
 const NODE_STEPS: usize = 16;
 
 pub(super) fn parse(
@@ -34,7 +34,7 @@ pub(super) fn parse(
         let root = parser.text(text).map_err(|error| SchemaError(format!("in reference {name}: {error}")))?;
         parser.types.referenced.push(root);
     }
-    // References may form a cycle, so only now must all their names be known.
+    // References may form a cycle, so their names need to be defined only once all of them are parsed.
     check_defined(&parser.types).map_err(|error| SchemaError(format!("in a reference: {error}")))?;
     parser.is_new = strictness == Strictness::New;
     parser.types.first_own = parser.types.nodes.len();
@@ -49,7 +49,7 @@ pub(super) fn parse(
 
 struct AvroParser<'a> {
     types: AvroTypes,
-    /// The named types whose definitions enclose the place that is being read.
+    /// The named types whose definitions enclose the current parse position.
     open: Vec<AvroId>,
     is_new: bool,
     budget: &'a mut WorkBudget,
@@ -98,7 +98,8 @@ impl AvroParser<'_> {
         Ok(self.add(AvroNode { kind: AvroKind::Union(ids), ..AvroNode::default() }))
     }
 
-    /// The type that a name stands for: one in the namespace, else one without any, else one that is yet to be defined.
+    /// Resolves a type name: to a type in the namespace, else to one without a namespace, else to one that is yet to be
+    /// defined.
     fn mention(&mut self, name: &str, namespace: &str) -> Result<AvroId, SchemaError> {
         let full_name = if name.contains('.') { name.to_owned() } else { join_name(namespace, name) };
         self.budget.spend(name_steps(&full_name))?;
@@ -165,7 +166,7 @@ impl AvroParser<'_> {
             let (space, name) = split_name(alias);
             self.check_name(name, "the alias", alias)?;
             self.budget.spend(4 * name_steps(namespace))?;
-            // Java prints `.Name` without its dot, so the stored text means the type's own namespace by it.
+            // Java prints `.Name` without its dot, so in the stored text the alias refers to the type's own namespace.
             aliases.push(join_name(if space.is_empty() { namespace } else { space }, name));
         }
         Ok(AvroNaming { full_name, doc: text_of(json, "doc").map(str::to_owned), aliases: distinct(&aliases) })
@@ -230,15 +231,15 @@ impl AvroParser<'_> {
         }
     }
 
-    /// Whether a second definition of a name says the same, but for docs and aliases. The named types in it have been
-    /// compared with their own first definitions.
+    /// Whether a second definition of a name is identical to the first, except for docs and aliases. The named types in
+    /// it have already been compared with their own first definitions.
     fn is_repetition(&self, first: &AvroNode, second: &AvroNode) -> bool {
         let is_same = |a: &AvroId, b: &AvroId| {
             let first = &self.types[*a];
             let second = &self.types[*b];
             a == b || (first.naming.is_none() && second.naming.is_none() && self.is_repetition(first, second))
         };
-        // A normalised text repeats a referenced type with other spellings of its defaults.
+        // A normalized schema repeats a referenced type with its defaults formatted differently.
         let is_same_field = |a: &AvroField, b: &AvroField| {
             (&a.name, a.order) == (&b.name, b.order)
                 && is_same(&a.type_id, &b.type_id)
@@ -284,7 +285,7 @@ fn check_defined(types: &AvroTypes) -> Result<(), SchemaError> {
     lacking.map_or(Ok(()), |(name, _)| Err(refusal("Undefined schema", name)))
 }
 
-/// Whether the node of a name has been filled: no named type is null.
+/// Whether a name's node has been filled in. A placeholder has the null kind, which no named type has.
 fn is_defined(node: &AvroNode) -> bool {
     !matches!(node.kind, AvroKind::Null)
 }
@@ -293,7 +294,7 @@ fn are_pairwise<T>(a: &[T], b: &[T], is_same: impl Fn(&T, &T) -> bool) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b))
 }
 
-/// A value of another kind counts as absent, as in Java.
+/// The string under `key`. As in Java, a value of another JSON type is treated as absent.
 fn text_of<'a>(json: &'a Json, key: &str) -> Option<&'a str> {
     json.get(key)?.as_str()
 }

@@ -1,7 +1,7 @@
 //! Prints an Avro schema as Java's `Schema.toString()` does.
 //!
-//! Invariant: what is printed to be stored is read again as the same types. Where Java's text would not be, because a
-//! type without a namespace has the name of another, the name is written in full or the schema is refused.
+//! Invariant: text that is printed for storage parses back to the same types. Where Java's text would not, because a
+//! type without a namespace shares its name with another type, the name is written in full or the schema is rejected.
 
 use std::fmt::Write;
 
@@ -16,9 +16,9 @@ use crate::terms::SchemaError;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AvroForm {
-    /// The outermost types of referenced schemas are only named.
+    /// The top-level types of referenced schemas appear by name only.
     Stored,
-    /// As `Stored`, after Confluent's normalisation.
+    /// Like `Stored`, with Confluent's normalization applied.
     Normalized,
     /// Every type is defined.
     Resolved,
@@ -37,7 +37,7 @@ pub(super) fn print(types: &AvroTypes, form: AvroForm, budget: &mut WorkBudget) 
     let mut printer = AvroPrinter { types, form, marks, out: String::new(), paid_bytes: 0, budget };
     printer.any_type(types.root, "")?;
     let text = printer.out;
-    // A type is defined where it is first used, so a flat list of types can become a deep text.
+    // A type is defined where it is first used, so a flat list of types can become deeply nested text.
     if is_for_storing && text.matches(['{', '[']).count() > Json::DEPTH_MAX {
         budget.spend(text.len() / 4)?;
         Json::parse(&text).map_err(|error| {
@@ -47,7 +47,7 @@ pub(super) fn print(types: &AvroTypes, form: AvroForm, budget: &mut WorkBudget) 
     Ok(text)
 }
 
-/// What a reader of the text so far knows of a named type.
+/// What a parser would know about a named type from the text printed so far.
 #[derive(Clone, Copy, Default)]
 struct AvroMark {
     is_begun: bool,
@@ -233,7 +233,7 @@ impl AvroPrinter<'_> {
         write_string(text, &mut self.out);
     }
 
-    /// Begins a further member.
+    /// Begins another member of the current object.
     fn key(&mut self, key: &str) {
         self.out.push(',');
         write_string(key, &mut self.out);
@@ -241,7 +241,8 @@ impl AvroPrinter<'_> {
     }
 }
 
-/// A name is short in its own namespace, unless it is also that of a kind of type.
+/// Omits the namespace of a name within its own namespace, unless the short name is also an Avro type name such as
+/// `int` or `record`.
 fn relative_name<'a>(full_name: &'a str, namespace: &str) -> &'a str {
     let (own, name) = split_name(full_name);
     let is_kind =

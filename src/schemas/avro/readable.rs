@@ -1,5 +1,5 @@
-//! From readable JSON to Avro's binary encoding: logical types are text or exact numbers, a union names its branch
-//! only where several fit, and a field with a default may be omitted.
+//! Converts readable JSON to Avro's binary encoding. In readable JSON, logical types are text or exact numbers, a union
+//! value names its branch only if several branches match, and a field with a default may be omitted.
 //!
 //! Invariant: input that could mean two different values, or that would lose a digit or a field, is rejected.
 
@@ -10,14 +10,14 @@ use crate::decimal::Decimal;
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-/// The JSON that an encoder reads.
+/// The JSON dialect that an encoder reads.
 #[derive(Clone, Copy)]
 pub(super) enum AvroInput<'a> {
     /// Avro's JSON encoding.
     Exact,
-    /// With the logical type of each node.
+    /// Readable JSON, with the logical type of each node.
     Readable(&'a [Option<AvroLogical>]),
-    /// A field's default, so many defaults deep.
+    /// A field's default value, with the number of defaults that enclose it.
     Default(usize),
 }
 
@@ -97,8 +97,8 @@ impl AvroEncoder<'_> {
         })
     }
 
-    /// `{"branch": value}` selects a branch. Any other value must fit exactly one, except that a default takes the
-    /// first.
+    /// Encodes a union value. `{"branch": value}` selects a branch. Any other value must match exactly one branch,
+    /// except that a default uses the first match.
     pub(super) fn plain_union(&mut self, branches: &[AvroId], value: &Json) -> Result<(), SchemaError> {
         let types = self.types;
         let start = self.out.len();
@@ -147,13 +147,14 @@ impl AvroEncoder<'_> {
         }
     }
 
-    /// Appends one branch. After a failure nothing has changed, and the error comes with its path.
+    /// Tries to append `value` as one branch. On failure, the output is unchanged and the error is returned with its
+    /// path.
     fn attempt(&mut self, at: usize, id: AvroId, value: &Json) -> Result<(), (SchemaError, Vec<String>)> {
         let start = self.out.len();
         self.count(at);
         self.value(id, value).map_err(|why| {
             self.out.truncate(start);
-            // Making the error has taken time. The caller notices if the budget is used up.
+            // Charge for the time spent building the error. The caller checks whether the budget is exhausted.
             _ = self.budget.spend(FAILED_ATTEMPT_STEPS);
             (why, std::mem::take(&mut self.failed_in))
         })
@@ -216,10 +217,10 @@ impl AvroEncoder<'_> {
 }
 
 const FAILED_ATTEMPT_STEPS: usize = 50;
-/// The default of a recursive record may need itself.
+/// Limits nested defaults, because the default of a recursive record may depend on itself.
 const DEFAULTS_DEPTH_MAX: usize = 50;
 
-/// As much of a JSON value as rules out most branches of a union.
+/// The kind of a JSON value, which is enough to rule out most branches of a union.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum JsonShape {
     Null,

@@ -1,4 +1,4 @@
-//! Tests of Avro schemas and records. Texts have single quotes in place of JSON's.
+//! Tests of Avro schemas and records. Test inputs use single quotes in place of JSON's double quotes.
 
 use crate::json::Json;
 use crate::{ComparisonPolicy, Incompatibility, ParsedSchema, Referenced, STACK_BYTES, SchemaError, SchemaType};

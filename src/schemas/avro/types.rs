@@ -1,8 +1,8 @@
-//! The types of an Avro schema, in one list.
+//! The types of an Avro schema, stored in one flat list.
 //!
-//! Invariants: a named type is one node however often it is used, so the list grows with the text. Nodes refer to each
-//! other by position, so a chain of any length is dropped without recursion. Numbers in attributes and defaults are
-//! spelt as Java prints them, which may be `NaN` or `Infinity`.
+//! Invariants: a named type is one node no matter how often it is used, so the list grows in proportion to the text.
+//! Nodes refer to each other by index, so a chain of any length is dropped without recursion. Numbers in attributes and
+//! defaults are formatted as Java prints them, which may be `NaN` or `Infinity`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use crate::json::Json;
 
 /// The position of a node in [`AvroTypes::nodes`].
 pub(super) type AvroId = usize;
-/// The attributes that Avro does not know, in their order.
+/// Custom attributes, which Avro does not define, in their original order.
 pub(super) type AvroAttributes = Vec<(String, Json)>;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(super) struct AvroTypes {
 #[derive(Default)]
 pub(super) struct AvroNode {
     pub kind: AvroKind,
-    /// Records, enums and fixed types have one.
+    /// Present for records, enums and fixed types.
     pub naming: Option<Box<AvroNaming>>,
     pub attributes: AvroAttributes,
 }
@@ -58,7 +58,7 @@ pub(super) enum AvroKind {
 pub(super) struct AvroNaming {
     pub full_name: String,
     pub doc: Option<String>,
-    /// Full names, each once.
+    /// Full names, without duplicates.
     pub aliases: Vec<String>,
 }
 
@@ -74,7 +74,7 @@ pub(super) struct AvroField {
     pub type_id: AvroId,
     pub doc: Option<String>,
     pub default: Option<Json>,
-    /// `descending` or `ignore`; none is ascending.
+    /// The sort order: `descending` or `ignore`. `None` means ascending.
     pub order: Option<&'static str>,
     pub aliases: Vec<String>,
     pub attributes: AvroAttributes,
@@ -96,7 +96,7 @@ impl Index<AvroId> for AvroTypes {
 }
 
 impl AvroNode {
-    /// What a union calls this branch: the full name, or else the kind.
+    /// The name of this type as a union branch: its full name, or else its kind.
     pub fn label(&self) -> &str {
         self.naming.as_ref().map_or(self.kind.name(), |naming| &naming.full_name)
     }
@@ -128,7 +128,7 @@ impl AvroKind {
     }
 }
 
-/// The namespace, which may be empty, and the name in it.
+/// Splits a full name into the namespace, which may be empty, and the simple name.
 pub(super) fn split_name(full_name: &str) -> (&str, &str) {
     full_name.rsplit_once('.').unwrap_or(("", full_name))
 }
@@ -142,7 +142,7 @@ pub(super) fn name_steps(name: &str) -> usize {
     1 + name.len() / 16
 }
 
-/// As much of a value as a message may quote. The work does not depend on the size of the value.
+/// Shortens a value for quoting in an error message. The cost does not depend on the size of the value.
 pub(super) fn excerpt(value: &Json) -> String {
     fn shortened(value: &Json, values_left: &mut usize) -> Option<Json> {
         *values_left = values_left.checked_sub(1)?;
@@ -156,11 +156,11 @@ pub(super) fn excerpt(value: &Json) -> String {
             other => other.clone(),
         })
     }
-    // So many values take more than the 200 characters that are shown.
+    // This many values always take more than the 200 characters that are shown.
     clipped(&shortened(value, &mut 110).unwrap_or(Json::Null).to_string()).into()
 }
 
-/// As much of a text as a message may quote.
+/// Shortens a string for quoting in an error message.
 pub(super) fn clipped(text: &str) -> Cow<'_, str> {
     text.char_indices().nth(200).map_or(text.into(), |(end, _)| format!("{}...", &text[..end]).into())
 }

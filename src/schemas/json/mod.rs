@@ -1,5 +1,5 @@
-//! JSON that keeps the order of its keys and the text of its numbers, which `serde_json` does only by features that
-//! would change the whole program.
+//! A JSON value type that preserves key order and the original text of numbers. `serde_json` does that only with Cargo
+//! features that would affect the whole binary.
 
 mod numbers;
 mod reader;
@@ -18,34 +18,36 @@ use crate::terms::SchemaError;
 pub enum Json {
     Null,
     Bool(bool),
-    /// As it was written.
+    /// The number's original text.
     Number(String),
     String(String),
     Array(Vec<Json>),
-    /// Each key once: of two equal keys the first gives the place and the last the value, as in Jackson.
+    /// Keys are unique. As in Jackson, a duplicate key keeps the position of its first occurrence and the value of its
+    /// last.
     Object(Vec<(String, Json)>),
 }
 
 impl Json {
-    /// Most arrays and objects inside each other, as in Jackson. So many fit on an ordinary stack of 2 MiB.
+    /// The maximum nesting depth of arrays and objects, as in Jackson. This depth fits on an ordinary 2 MiB stack.
     pub const DEPTH_MAX: usize = 1000;
-    /// Most characters of a number, as in Jackson.
+    /// The maximum length of a number in characters, as in Jackson.
     pub const NUMBER_BYTES_MAX: usize = 1000;
-    /// Most values in one text. A value may be two bytes of the text, and takes up to 80 in memory.
+    /// The maximum number of values in one document. A value can be as short as two bytes of text, but takes up to 80
+    /// bytes in memory.
     pub const VALUES_MAX: usize = 4_000_000;
 
-    /// One value, with white space around it and perhaps a byte order mark. The error names line and column.
-    /// Half of a surrogate pair, which Jackson accepts and UTF-8 cannot hold, becomes U+FFFD.
+    /// Parses one value, allowing surrounding whitespace and a byte order mark. Errors include the line and column. An
+    /// unpaired surrogate, which Jackson accepts but UTF-8 cannot represent, becomes U+FFFD.
     pub fn parse(text: &str) -> Result<Json, SchemaError> {
         reader::read(text, false)
     }
 
-    /// As [`Json::parse`], with `/* */` and `//` comments.
+    /// Like [`Json::parse`], but allows `/* */` and `//` comments.
     pub fn parse_commented(text: &str) -> Result<Json, SchemaError> {
         reader::read(text, true)
     }
 
-    /// The value of a key, if this is an object that has it. It looks at one key after the other.
+    /// The value of a key, if this is an object that has it. This is a linear search.
     pub fn get(&self, key: &str) -> Option<&Json> {
         self.as_object()?.iter().find(|(name, _)| name == key).map(|(_, value)| value)
     }
@@ -81,7 +83,7 @@ impl Json {
         self.write_with(out, &|text, out| out.push_str(text));
     }
 
-    /// As [`Json::write`], with each number written by `number`.
+    /// Like [`Json::write`], but calls `number` to write each number.
     pub fn write_with(&self, out: &mut String, number: &dyn Fn(&str, &mut String)) {
         match self {
             Json::Null => out.push_str("null"),
@@ -109,7 +111,7 @@ impl Json {
         }
     }
 
-    /// Sorts the keys at every depth, in Java's order of strings.
+    /// Sorts the keys at every depth, in Java's string order.
     pub fn sort_keys(&mut self) {
         match self {
             Json::Array(items) => items.iter_mut().for_each(Json::sort_keys),
@@ -121,7 +123,7 @@ impl Json {
         }
     }
 
-    /// The same value for libraries. The error is for a number that no `f64` holds.
+    /// Converts the value for use with other libraries. Fails on a number that does not fit in an `f64`.
     pub fn to_serde(&self) -> Result<serde_json::Value, SchemaError> {
         match self {
             Json::Null => Ok(serde_json::Value::Null),
@@ -176,7 +178,7 @@ pub fn write_string(mut text: &str, out: &mut String) {
     }
 }
 
-/// Java's order of strings, which is that of UTF-16.
+/// Compares strings as Java does, by UTF-16 code units.
 pub fn java_order(a: &str, b: &str) -> Ordering {
     a.encode_utf16().cmp(b.encode_utf16())
 }
@@ -184,7 +186,7 @@ pub fn java_order(a: &str, b: &str) -> Ordering {
 /// How many bytes come before the first quote, backslash or control character.
 fn plain_bytes(bytes: &[u8]) -> usize {
     let is_special = |byte: u8| (byte == b'"') | (byte == b'\\') | (byte < b' ');
-    // Without an early exit inside a chunk, the compiler tests its 16 bytes at once.
+    // There is no early exit inside a chunk, so that the compiler can test all its 16 bytes at once.
     let is_plain = |chunk: &&[u8; 16]| !chunk.iter().fold(false, |found, &byte| found | is_special(byte));
     let skipped = 16 * bytes.as_chunks::<16>().0.iter().take_while(is_plain).count();
     skipped + bytes[skipped..].iter().take_while(|&&byte| !is_special(byte)).count()

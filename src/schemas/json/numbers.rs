@@ -1,4 +1,4 @@
-//! Numbers as Java prints them. Texts that Confluent has stored were printed so.
+//! Formats numbers as Java prints them, which is how they appear in schemas stored by Confluent.
 
 use std::fmt::{LowerExp, Write};
 
@@ -38,7 +38,7 @@ pub fn java_double<F: LowerExp + Into<f64> + Copy>(value: F, out: &mut String) {
         return out.push_str("Infinity");
     }
     let mut text = format!("{value:e}");
-    // Java prints two digits at least, and the nearest two: the least number is 4.9E-324, not 5.0E-324.
+    // Java prints at least two digits, and picks the nearest two: the smallest double is 4.9E-324, not 5.0E-324.
     if !text.contains('.') {
         text = format!("{value:.1e}");
     }
@@ -59,7 +59,7 @@ pub(super) fn to_serde(text: &str) -> Result<serde_json::Value, SchemaError> {
     number.map(serde_json::Value::Number).ok_or_else(|| SchemaError(format!("the number {text} is too large")))
 }
 
-/// Appends digits without an exponent, where the first one stands for 10 to the `power`, and `power < digits.len()`.
+/// Appends digits without an exponent. The first digit has the place value 10^`power`, and `power < digits.len()`.
 fn write_plain(digits: &str, power: i64, out: &mut String) {
     if power < 0 {
         out.push_str("0.");

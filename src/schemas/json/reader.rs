@@ -1,6 +1,6 @@
-//! Reads JSON text.
+//! The JSON parser.
 //!
-//! Invariants: the position is always at the start of a character, and the work grows with `n log n` at most.
+//! Invariants: the position is always on a character boundary, and parsing takes at most `n log n` time.
 
 use std::mem;
 
@@ -23,7 +23,8 @@ struct JsonReader<'a> {
     at: usize,
     has_comments: bool,
     values: usize,
-    /// What the open arrays and objects hold so far: when one closes, it gets exactly the memory that it needs.
+    /// The elements of the arrays and objects that are still open. When one closes, it is allocated with exactly the
+    /// capacity that it needs.
     items: Vec<Json>,
     members: Vec<(String, Json)>,
 }
@@ -67,7 +68,7 @@ impl JsonReader<'_> {
         Ok(Json::Object(without_repeated_keys(self.members.drain(start..).collect())))
     }
 
-    /// Passes the comma before an item, or the closing bracket.
+    /// Consumes the comma before an item, or the closing bracket. Returns true if an item follows.
     fn has_more(&mut self, is_first: bool, closing: u8) -> Result<bool, SchemaError> {
         if self.next_token()? == Some(closing) {
             self.at += 1;
@@ -101,14 +102,14 @@ impl JsonReader<'_> {
         Ok(string)
     }
 
-    /// Passes the part of a string that stands for itself.
+    /// Consumes the part of a string that needs no unescaping.
     fn plain(&mut self) -> &str {
         let start = self.at;
         self.at += plain_bytes(self.rest());
         &self.text[start..self.at]
     }
 
-    /// Passes what follows a backslash.
+    /// Consumes the escape sequence after a backslash.
     fn escaped(&mut self) -> Result<char, SchemaError> {
         let meant = match self.rest().first() {
             Some(&byte @ (b'"' | b'\\' | b'/')) => byte as char,
@@ -160,7 +161,7 @@ impl JsonReader<'_> {
         if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
     }
 
-    /// Passes white space and comments, and returns the byte behind them.
+    /// Skips whitespace and comments, and returns the next byte.
     fn next_token(&mut self) -> Result<Option<u8>, SchemaError> {
         loop {
             match self.rest() {
@@ -181,7 +182,7 @@ impl JsonReader<'_> {
         &self.text.as_bytes()[self.at..]
     }
 
-    /// Passes `word` if it comes next.
+    /// Consumes `word` if it comes next.
     #[inline]
     fn take(&mut self, word: &str) -> bool {
         let is_next = self.rest().starts_with(word.as_bytes());
@@ -222,7 +223,7 @@ fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)
     let mut places: Vec<usize> = (0..members.len()).collect();
     places.sort_by_key(|&at| &members[at].0);
     let mut is_kept = vec![true; members.len()];
-    // From the back, so that the last value moves through the places of its key to the first one.
+    // Iterate backwards, so that a key's last value moves through all its occurrences to the first one.
     for pair in places.windows(2).rev() {
         if members[pair[0]].0 == members[pair[1]].0 {
             members[pair[0]].1 = mem::replace(&mut members[pair[1]].1, Json::Null);

@@ -1,4 +1,4 @@
-//! The records of a JSON Schema: compact JSON, which is validated when it is written and not when it is read.
+//! The record codec for JSON Schema. Records are compact JSON, and are validated when written but not when read.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use crate::terms::SchemaError;
 
 pub(crate) struct JsonCodec {
     schema: Arc<JsonSchema>,
-    /// The validator and how many of its subschemas may follow each other on one value, or why there is none. Records
-    /// can be read without it.
+    /// The validator and the longest chain of subschemas that it applies to one value, or the reason why it could not
+    /// be built. Records can be read without it.
     validator: Result<(Validator, usize), SchemaError>,
 }
 
@@ -106,7 +106,7 @@ fn compile(schema: FlatJsonSchema) -> Result<(Validator, usize), SchemaError> {
     Ok((validator.map_err(refused)?, chain_max))
 }
 
-/// The place and the cause, without the value, which may be large.
+/// Describes an error by its location and cause, omitting the value, which may be large.
 fn described(error: &ValidationError<'_>) -> SchemaError {
     let cause = error.masked_with("the value").to_string();
     SchemaError(format!("#{}: {}", clipped(error.instance_path().as_str()), clipped(&cause)))

@@ -1,8 +1,9 @@
-//! The walk through two graphs. It first only decides whether each pair of nodes fits, and stops at a pair's first
-//! fault; then it goes through the pairs that do not fit, to say why.
+//! Compares two schema graphs in two passes. The first only decides whether each pair of nodes is compatible, and stops
+//! at a pair's first incompatibility. The second revisits the incompatible pairs to report the reasons.
 //!
-//! Invariants: a pair that is under comparison is assumed to fit. What relied on that is kept only if it does fit.
-//! A pair that does not fit under such assumptions fits under none, so that verdict is final.
+//! Invariants: a pair that is still being compared is assumed to be compatible. Results that relied on that assumption
+//! are kept only if it turns out to be true. A pair that is incompatible under such assumptions is incompatible under
+//! any, so that result is final.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,9 +14,9 @@ use super::rules;
 use crate::budget::WorkBudget;
 use crate::terms::{ComparisonPolicy, Incompatibility, SchemaError};
 
-/// Why the rules go no further with a pair.
+/// Why the rules stopped checking a pair.
 pub(super) enum JsonStop {
-    /// It does not fit, and no more reasons are wanted.
+    /// The pair is incompatible, and no further reasons are needed.
     Misfit,
     Failed(SchemaError),
 }
@@ -28,17 +29,17 @@ type JsonPair = (usize, usize, bool);
 #[derive(Clone, Copy)]
 enum JsonVerdict {
     Final(bool),
-    /// It fits if the pairs under comparison do. The number is its place in the trail.
+    /// Compatible, provided that the pairs still being compared are. The number is the pair's index in the trail.
     Assumed(usize),
 }
 
-/// The second walk.
+/// The state of the second pass, which reports the reasons.
 #[derive(Default)]
 struct JsonReport {
     findings: Vec<Incompatibility>,
     /// Each segment is followed by a slash.
     path: String,
-    /// The pairs on the path, and those that had nothing to add.
+    /// The pairs on the current path, and those that added no findings.
     closed: HashSet<JsonPair>,
 }
 
@@ -49,9 +50,9 @@ pub(super) struct JsonComparison<'a> {
     is_swapped: bool,
     policy: ComparisonPolicy,
     verdicts: HashMap<JsonPair, JsonVerdict>,
-    /// The pairs without a final verdict, oldest first, and whether another has relied on each.
+    /// The pairs without a final result, oldest first, each with whether another pair has relied on it.
     trail: Vec<(JsonPair, bool)>,
-    /// The oldest place in the trail on which the pair at hand has relied.
+    /// The lowest index in the trail that the current pair has relied on.
     oldest_relied: usize,
     report: Option<Box<JsonReport>>,
     patterns: HashMap<&'a str, SchemaPattern>,
@@ -92,7 +93,7 @@ impl<'a> JsonComparison<'a> {
         (self.writer.node(old), self.reader.node(new))
     }
 
-    /// Notes a change at a place below the pair at hand.
+    /// Records a change at the path `at`, relative to the current pair.
     pub fn differ(&mut self, at: &[&str], error_type: &'static str) -> JsonCheck {
         if self.policy == ComparisonPolicy::Lenient && LENIENT_CHANGES.contains(&error_type) {
             return Ok(());
@@ -104,7 +105,7 @@ impl<'a> JsonComparison<'a> {
         if report.findings.len() < Incompatibility::COUNT_MAX { Ok(()) } else { Err(JsonStop::Misfit) }
     }
 
-    /// Demands that a pair below the one at hand fits, and says whether it does.
+    /// Requires a pair below the current one to be compatible, and returns whether it is.
     pub fn descend(&mut self, at: &[&str], old: JsonNodeId, new: JsonNodeId) -> JsonCheck<bool> {
         if self.fits(old, new)? {
             return Ok(true);
@@ -129,7 +130,7 @@ impl<'a> JsonComparison<'a> {
         Ok(false)
     }
 
-    /// Whether a pair fits. It reports nothing.
+    /// Whether a pair is compatible. Reports no findings.
     pub fn fits(&mut self, old: JsonNodeId, new: JsonNodeId) -> Result<bool, SchemaError> {
         self.budget.spend(1)?;
         let old = self.writer.followed(old);
@@ -182,7 +183,7 @@ impl<'a> JsonComparison<'a> {
         outcome
     }
 
-    /// Takes the verdict for the pair at this place of the trail, and decides on those that came after it.
+    /// Records the result for the pair at index `place` of the trail, and resolves the pairs that came after it.
     fn settle(&mut self, place: usize, fits: bool) {
         let (pair, is_relied_on) = self.trail[place];
         let is_refuted = is_relied_on && !fits;

@@ -1,7 +1,7 @@
-//! A schema's own document and those of its references, and what a `$ref` in them means.
+//! A schema's own document and those of its references, and `$ref` resolution within them.
 //!
-//! Invariants: a `$ref` leads into these documents, into the meta-schema of a draft, or nowhere. A value is known by
-//! its address, which is used for look-ups only.
+//! Invariants: a `$ref` resolves into these documents, into a draft's meta-schema, or not at all. A value is identified
+//! by its address, which is used only for lookups.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-/// The base of a schema without `$id`.
+/// The base URI of a schema without `$id`.
 const DEFAULT_BASE: &str = "mem://input/";
 const META_BASE: &str = "https://json-schema.org/";
 
@@ -25,7 +25,7 @@ pub(super) enum JsonDraft {
     V4,
     V6,
     V7,
-    /// 2019-09 and 2020-12, each with the keywords of both.
+    /// Drafts 2019-09 and 2020-12. Each is given the keywords of both.
     Modern,
 }
 
@@ -50,11 +50,11 @@ pub(super) struct JsonDocuments<'a> {
     /// The first is the schema's own document.
     scopes: Vec<JsonScope<'a>>,
     scopes_by_address: HashMap<usize, usize>,
-    /// The references by name, as it was given and as a URI.
+    /// The references, indexed both by name as given and by URI.
     scopes_by_name: HashMap<String, usize>,
     scopes_by_id: HashMap<String, usize>,
     anchors: HashMap<(usize, String), JsonPlace<'a>>,
-    /// The members of each object that a pointer has passed, by its address.
+    /// A member index for each object that a JSON pointer has traversed, keyed by the object's address.
     members: HashMap<usize, HashMap<&'a str, &'a Json>>,
     has_meta_schemas: bool,
 }
@@ -108,12 +108,12 @@ impl<'a> JsonDocuments<'a> {
         self.scopes[0].top
     }
 
-    /// The place of a value that is inside `parent`, with no other schema between them.
+    /// The location of a value directly inside `parent`, with no other schema between them.
     pub fn child(&self, parent: JsonPlace<'a>, json: &'a Json) -> JsonPlace<'a> {
         JsonPlace { json, scope: self.scopes_by_address.get(&address(json)).copied().unwrap_or(parent.scope), ..parent }
     }
 
-    /// Where a `$ref` that is written at `from` leads.
+    /// Resolves a `$ref` that appears at `from`.
     pub fn resolve(
         &mut self,
         from: JsonPlace<'a>,
@@ -138,14 +138,14 @@ impl<'a> JsonDocuments<'a> {
         } else if from.draft == JsonDraft::Modern {
             [own, document, None]
         } else {
-            // Up to draft 7, Confluent's pointers start at the top of the document, whatever `$id` lies between.
+            // Up to draft 7, Confluent resolves pointers from the document root, regardless of any `$id` in between.
             [document, own, None]
         };
         let fragment = decode(fragment);
         Ok(scopes.into_iter().flatten().find_map(|scope| self.find(scope, &fragment)))
     }
 
-    /// What takes the place of the target of a dynamic reference: the same anchor in the schema's own document.
+    /// The schema that overrides the target of a dynamic reference: the same anchor in the schema's own document.
     pub fn outermost(
         &mut self,
         target: JsonPlace<'a>,
@@ -188,7 +188,7 @@ impl<'a> JsonDocuments<'a> {
         Ok(scope)
     }
 
-    /// Notes each `$id` and anchor at and below a value that may be a schema.
+    /// Indexes each `$id` and anchor at and below a value that may be a schema.
     fn index(&mut self, mut place: JsonPlace<'a>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
         for json in place.json.as_array().unwrap_or_default() {
             self.index(JsonPlace { json, ..place }, budget)?;
@@ -234,12 +234,12 @@ impl<'a> JsonDocuments<'a> {
         Ok(join(base, name))
     }
 
-    /// What a decoded fragment means in a scope.
+    /// Resolves a decoded URI fragment within a scope.
     fn find(&mut self, scope: usize, fragment: &str) -> Option<JsonPlace<'a>> {
         let top = self.scopes[scope].top;
         self.follow(top, fragment)
             .or_else(|| self.anchors.get(&(scope, fragment.to_owned())).copied())
-            // Confluent takes the one name of the definitions for the other, and drops a closing slash.
+            // Confluent accepts `$defs` in place of `definitions`, and ignores a trailing slash.
             .or_else(|| self.follow(top, &format!("/definitions/{}", fragment.strip_prefix("/$defs/")?)))
             .or_else(|| self.follow(top, fragment.strip_suffix('/')?))
     }
@@ -263,7 +263,7 @@ impl<'a> JsonDocuments<'a> {
     }
 }
 
-/// Parses a text, for steps that also cover one walk through it.
+/// Parses a document, charging enough steps to also cover one traversal of it.
 pub(super) fn parse_counted(text: &str, budget: &mut WorkBudget) -> Result<Json, SchemaError> {
     budget.spend(1 + text.len() / 4)?;
     Json::parse(text)
@@ -291,7 +291,7 @@ fn meta_schemas() -> Option<Vec<(String, Json)>> {
         uris.push(format!("{META_BASE}draft/{draft}/schema"));
         uris.extend(VOCABULARIES.iter().chain(more).map(|name| format!("{META_BASE}draft/{draft}/meta/{name}")));
     }
-    // The crate hands out those of its meta-schemas that a document refers to.
+    // The crate exposes only those of its meta-schemas that a document references.
     let referrer = json!({"anyOf": uris.iter().map(|uri| json!({"$ref": uri})).collect::<Vec<_>>()});
     let registry = jsonschema::Registry::new().add(DEFAULT_BASE, &referrer).ok()?.prepare().ok()?;
     let resolver = registry.resolver(jsonschema::uri::from_str(DEFAULT_BASE).ok()?);

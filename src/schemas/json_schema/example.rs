@@ -1,5 +1,5 @@
-//! An example of a value, as a starting point for a person. It follows references within the document only, and
-//! ignores patterns, so it need not be valid.
+//! Generates an example value for a user to edit. It follows only references within the document and ignores patterns,
+//! so the example may be invalid.
 
 use prost_types::Timestamp;
 
@@ -7,7 +7,7 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-/// Deeper values, and references that lead further, become null.
+/// Values nested deeper than this, including through references, become null.
 const DEPTH_MAX: usize = 8;
 
 pub(super) struct JsonExample<'a> {

@@ -1,4 +1,5 @@
-//! How an incompatibility is worded. Programs search these sentences, so they are those of Confluent's registry.
+//! The messages that describe incompatibilities. Clients match on this text, so it is the same as in Confluent's
+//! registry.
 
 use std::borrow::Cow;
 
@@ -55,7 +56,7 @@ pub(super) fn finding(error_type: &'static str, path: &str) -> Incompatibility {
     Incompatibility { error_type, description, additional: None }
 }
 
-/// A text for a message: a long one loses its middle.
+/// Shortens a long string for a message by removing its middle.
 pub(super) fn clipped(text: &str) -> Cow<'_, str> {
     const END_BYTES: usize = 250;
     if text.len() <= 2 * END_BYTES {

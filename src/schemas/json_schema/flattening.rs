@@ -1,9 +1,9 @@
-//! A schema and its references, rewritten for the crate `jsonschema` as one document of draft 2020-12 in which each
+//! Rewrites a schema and its references for the `jsonschema` crate as one draft 2020-12 document, in which each
 //! subschema is a numbered definition.
 //!
-//! Invariants: the crate sees no `$id`, no `$schema` and no `$ref` but to these definitions, so it resolves names as
-//! the registry did and has nothing to fetch. It enters no definition without paying a [`JsonToll`]. No definition
-//! leads back to itself without going into the value.
+//! Invariants: the crate sees no `$id`, no `$schema`, and no `$ref` except to these definitions, so it resolves names
+//! as the registry did and has nothing to fetch. Every definition that it enters charges a [`JsonToll`] to the budget.
+//! No definition leads back to itself without descending into the value.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-/// The formats that Confluent checks, with the draft from which it does. After draft 7 it checks none.
+/// The formats that Confluent validates, each with the first draft in which it does so. After draft 7 it validates
+/// none.
 const FORMATS: [(&str, JsonDraft); 12] = [
     ("date-time", JsonDraft::V4),
     ("email", JsonDraft::V4),
@@ -38,11 +39,11 @@ const FORMATS: [(&str, JsonDraft); 12] = [
 pub(super) struct FlatJsonSchema {
     pub document: Value,
     pub probes: Vec<JsonProbe>,
-    /// Most definitions that lead from one to the next on the same value.
+    /// The length of the longest chain of definitions that apply to the same value.
     pub chain_max: usize,
 }
 
-/// One subschema while it is rewritten.
+/// The subschema that is being rewritten.
 #[derive(Default)]
 struct JsonDefinition {
     keywords: Map<String, Value>,
@@ -54,7 +55,7 @@ struct JsonDefinition {
 struct JsonFlattener<'a, 'b> {
     documents: JsonDocuments<'a>,
     budget: &'b mut WorkBudget,
-    /// The subschemas by number, with those that are still to be rewritten.
+    /// The subschemas by number, including those that have yet to be rewritten.
     places: Vec<JsonPlace<'a>>,
     numbers_by_address: HashMap<usize, usize>,
     patterns: HashMap<&'a str, Arc<SchemaPattern>>,
@@ -92,7 +93,7 @@ pub(super) fn flatten(documents: JsonDocuments<'_>, budget: &mut WorkBudget) -> 
     Ok(FlatJsonSchema { document, probes: flattener.probes, chain_max })
 }
 
-/// As `json!`, which would copy the values.
+/// Like `json!`, but does not copy the values.
 fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
     members.into_iter().collect()
 }
@@ -112,7 +113,7 @@ impl<'a> JsonFlattener<'a, '_> {
         Ok(())
     }
 
-    /// The keywords without subschemas.
+    /// Rewrites the keywords that have no subschemas.
     fn assertion(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
         let is_modern = place.draft == JsonDraft::Modern;
         let is_exclusive = |keyword| place.get(keyword) == Some(&Json::Bool(true));
@@ -142,7 +143,7 @@ impl<'a> JsonFlattener<'a, '_> {
         Ok(())
     }
 
-    /// The keywords whose subschemas apply to properties and items.
+    /// Rewrites the keywords whose subschemas apply to properties and items.
     fn applicator(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
         let is_modern = place.draft == JsonDraft::Modern;
         let keyword = match (keyword, json) {
@@ -173,7 +174,7 @@ impl<'a> JsonFlattener<'a, '_> {
         Ok(())
     }
 
-    /// The keywords whose subschemas apply to the value itself.
+    /// Rewrites the keywords whose subschemas apply to the value itself.
     fn applicator_in_place(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
         let is_modern = place.draft == JsonDraft::Modern;
         match (keyword, json) {
@@ -222,7 +223,8 @@ impl<'a> JsonFlattener<'a, '_> {
         Ok(())
     }
 
-    /// A dynamic reference leads to the schema's own document if that has the anchor, and else where `$ref` would.
+    /// Resolves a reference. A dynamic reference resolves to the schema's own document if that has the anchor, and
+    /// otherwise like `$ref`.
     fn reference(&mut self, place: JsonPlace<'a>, keyword: &str, reference: &str) -> Result<Value, SchemaError> {
         let Some(target) = self.documents.resolve(place, reference, self.budget)? else {
             return Err(SchemaError(format!(
@@ -260,7 +262,8 @@ impl<'a> JsonFlattener<'a, '_> {
         Ok(self.patterns[text].clone())
     }
 
-    /// The value of a keyword. Confluent accepts a name twice in a list of names, and the crate does not.
+    /// Copies a keyword's value. Lists of names are deduplicated, because Confluent accepts duplicates and the crate
+    /// does not.
     fn copy(&mut self, json: &Json, holds_names: bool) -> Result<Value, SchemaError> {
         let bytes = json.to_string().len();
         self.budget.spend(bytes)?;
@@ -287,7 +290,8 @@ impl<'a> JsonFlattener<'a, '_> {
         self.link(self.documents.child(parent, json), is_applied)
     }
 
-    /// What stands for a subschema. `is_applied` if the definition at hand applies it to the same value.
+    /// Returns the `$ref` or boolean that replaces a subschema. `is_applied` is true if the current definition applies
+    /// the subschema to the same value.
     fn link(&mut self, place: JsonPlace<'a>, is_applied: bool) -> Result<Value, SchemaError> {
         if let Json::Bool(allows) = place.json {
             return self.budget.spend(DEFINITION_STEPS / 4).map(|()| (*allows).into());

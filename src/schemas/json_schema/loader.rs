@@ -1,7 +1,8 @@
-//! From JSON to nodes: which kind a schema has, and what is refused.
+//! Builds the node graph from JSON: determines each schema's kind, and rejects invalid schemas.
 //!
-//! Invariants: a value is loaded once. Only nesting takes stack: the targets of `$ref` wait in a list. Up to draft 7,
-//! a definition that nothing refers to is not looked at. In a stored schema, what would be refused is left out.
+//! Invariants: each value is loaded once. Only nesting uses the stack, because `$ref` targets are queued in a list. Up
+//! to draft 7, a definition that nothing references is not examined. In a stored schema, the parts that would be
+//! rejected are omitted instead.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -23,7 +24,8 @@ struct JsonLoader<'a, 'b> {
     documents: JsonDocuments<'a>,
     strictness: Strictness,
     budget: &'b mut WorkBudget,
-    /// The schema's own document is newer than draft 7. Confluent then loads all documents in that way, else none.
+    /// True if the schema's own document is newer than draft 7. Confluent then loads all documents by the newer rules,
+    /// and otherwise none.
     is_modern: bool,
     nodes: Vec<JsonNode>,
     nodes_by_fingerprint: HashMap<u64, usize>,
@@ -31,7 +33,7 @@ struct JsonLoader<'a, 'b> {
     /// Each target, with the first `$ref` that led to it.
     targets: Vec<(JsonPlace<'a>, &'a str)>,
     targets_by_address: HashMap<usize, usize>,
-    /// The way to the schema at hand, for messages.
+    /// The path to the current schema, for error messages.
     path: String,
 }
 
@@ -73,7 +75,7 @@ pub(super) fn load(
     Ok(graph)
 }
 
-/// Lets each `$ref` lead to the end of its chain. A chain without an end says nothing about a value.
+/// Points each `$ref` directly at the end of its chain. A circular chain places no constraint on a value.
 fn shorten_chains(graph: &mut JsonGraph, empty: JsonNodeId) {
     for first in 0..graph.targets.len() {
         let mut chain = vec![first];
@@ -86,7 +88,7 @@ fn shorten_chains(graph: &mut JsonGraph, empty: JsonNodeId) {
     }
 }
 
-/// The type for which a keyword has a meaning in this draft; `number` stands for `integer` too.
+/// The type that a keyword applies to in this draft; `number` includes `integer`.
 fn type_of_keyword(keyword: &str, draft: JsonDraft) -> Option<&'static str> {
     let is_modern = draft == JsonDraft::Modern;
     Some(match keyword {
@@ -106,7 +108,7 @@ fn type_of_keyword(keyword: &str, draft: JsonDraft) -> Option<&'static str> {
     })
 }
 
-/// True for the keywords that go into no node's kind.
+/// True for annotation keywords, which do not contribute to a node's kind.
 fn is_note(keyword: &str, draft: JsonDraft) -> bool {
     const OTHERS: [&str; 13] = [
         "type",
@@ -170,7 +172,7 @@ impl<'a> JsonLoader<'a, '_> {
         } else {
             kinds.pop().unwrap_or(JsonKind::Empty)
         };
-        // Confluent sees no default beside a `$ref`, and after draft 7 none that is null.
+        // Confluent ignores a default next to a `$ref`, and after draft 7 also a null default.
         let has_default = !matches!(kind, JsonKind::Reference(_))
             && place.get("default").is_some_and(|default| !self.is_modern || *default != Json::Null);
         let is_bytes = place.get("connect.type").and_then(Json::as_str) == Some("bytes");
@@ -209,7 +211,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(Some(JsonKind::Reference(JsonNodeId { index, fingerprint: hash_of(reference) })))
     }
 
-    /// The kinds that belong to no type.
+    /// Adds the kinds that are not specific to a type.
     fn add_general_kinds(&mut self, place: JsonPlace<'a>, kinds: &mut Vec<JsonKind>) -> JsonLoad<()> {
         if let Some(values) = self.read(place, "enum", "an array", Json::as_array)? {
             kinds.push(JsonKind::Enum(values.iter().map(|value| self.constant(value)).collect::<JsonLoad<_>>()?));
@@ -234,7 +236,8 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(())
     }
 
-    /// After draft 7, Confluent counts each kind of a member as a member, in all three combinations.
+    /// After draft 7, Confluent treats each of a member's kinds as a separate member, in all of `allOf`, `anyOf` and
+    /// `oneOf`.
     fn members_for<'s>(&'s self, member: &'s JsonNodeId) -> &'s [JsonNodeId] {
         match &self.nodes[member.index].kind {
             JsonKind::Combined(inner) if self.is_modern && inner.is_implied => &inner.members,
@@ -242,7 +245,7 @@ impl<'a> JsonLoader<'a, '_> {
         }
     }
 
-    /// What `type` names, and then each other type that has a keyword here.
+    /// Adds the types that `type` names, and then every other type that has a keyword in this schema.
     fn add_types(
         &mut self,
         place: JsonPlace<'a>,
@@ -409,7 +412,7 @@ impl<'a> JsonLoader<'a, '_> {
     fn schemas_by_name(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<Vec<(String, JsonNodeId)>> {
         let mut schemas = Vec::new();
         for (name, json) in self.read(place, keyword, "an object", Json::as_object)?.unwrap_or_default() {
-            // Generators put the id of the schema among its properties, and Confluent passes over it.
+            // Some generators put the schema's ID among its properties, and Confluent skips it.
             if name != place.draft.id_keyword() || matches!(json, Json::Object(_) | Json::Bool(_)) {
                 schemas.push((name.clone(), self.child(place, &[keyword, name], json)?));
             }
@@ -439,7 +442,7 @@ impl<'a> JsonLoader<'a, '_> {
         id
     }
 
-    /// The value of a keyword, if it is there and of the wanted type.
+    /// The value of a keyword, if it is present and has the expected type.
     fn read<T>(
         &self,
         place: JsonPlace<'a>,

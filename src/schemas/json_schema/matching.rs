@@ -1,7 +1,8 @@
-//! Whether each member of the smaller of two combinations has a partner of its own in the larger one.
+//! Bipartite matching between two combinations: checks whether each member of the smaller one has its own compatible
+//! partner in the larger one.
 //!
-//! A pair is compared only when it is needed. Members that are written alike are tried first, and then free ones in
-//! their order, so the usual changes take about one comparison for each member.
+//! A pair is compared only when needed. Identically written members are tried first, and then unmatched ones in order,
+//! so typical changes take about one comparison per member.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -15,7 +16,7 @@ struct JsonMatching<'a, 'c> {
     few: &'c [JsonNodeId],
     many: &'c [JsonNodeId],
     is_writer_few: bool,
-    /// For each of the many, which of the few has it.
+    /// For each position in `many`, the position in `few` that it is matched to.
     owners: Vec<Option<usize>>,
     free: BTreeSet<usize>,
 }
@@ -48,9 +49,10 @@ pub(super) fn all_have_partners(
 }
 
 impl JsonMatching<'_, '_> {
-    /// Searches, breadth first, for a chain of members that can each leave their partner to the one before.
+    /// Searches breadth-first for an augmenting path: a chain of members that can each give up their partner to the
+    /// previous one.
     fn find_partner(&mut self, first: usize) -> Result<bool, SchemaError> {
-        // For each member in the queue but the first: its partner, and the member that would take it.
+        // For each queued member except the first: its partner, and the member that would take that partner.
         let mut claims: HashMap<usize, (usize, usize)> = HashMap::new();
         let mut queue = VecDeque::from([first]);
         while let Some(mut one) = queue.pop_front() {

@@ -1,7 +1,7 @@
 //! JSON Schema, from draft 4 to 2020-12.
 //!
-//! `documents` finds what a `$ref` means, `loader` makes the graph of `nodes`, and `comparison` applies the `rules` to
-//! two graphs. Records are validated by the crate `jsonschema`, which sees only what `flattening` hands to it.
+//! `documents` resolves each `$ref`, `loader` builds the graph of `nodes`, and `comparison` applies the `rules` to two
+//! graphs. Records are validated by the `jsonschema` crate, which sees only the output of `flattening`.
 
 mod codec;
 mod comparison;
@@ -31,7 +31,8 @@ use crate::terms::{ComparisonPolicy, Incompatibility, Referenced, SchemaError, S
 use documents::{JsonDocuments, parse_counted};
 use nodes::JsonGraph;
 
-/// A JSON Schema with all that it refers to. It keeps texts, which are much smaller than their trees.
+/// A JSON Schema with everything that it references. Documents are stored as text, which is much smaller than their
+/// parse trees.
 pub(crate) struct JsonSchema {
     printed: String,
     /// The name and the text of each reference.
@@ -72,7 +73,7 @@ impl JsonSchema {
         Ok(None)
     }
 
-    /// The printed text: as in Confluent's registry, the order of keys counts unless schemas are normalised.
+    /// The printed text. As in Confluent's registry, key order is significant unless schemas are normalized.
     pub(crate) fn identity(&self, budget: &mut WorkBudget) -> Result<String, SchemaError> {
         self.print(false, budget)
     }

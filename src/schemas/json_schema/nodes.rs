@@ -1,13 +1,14 @@
-//! A schema as the comparison sees it: nodes that have one kind each, and only what the rules look at.
+//! The schema representation used for comparison: a graph of nodes that each have one kind, and hold only what the
+//! rules examine.
 //!
-//! Invariants: equal subschemas of one graph are one node. A `$ref` never leads to another `$ref`.
+//! Invariants: equal subschemas in one graph share one node. A `$ref` never points to another `$ref`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 
 pub(super) struct JsonGraph {
     pub nodes: Vec<JsonNode>,
-    /// Where each [`JsonKind::Reference`] leads.
+    /// The target of each [`JsonKind::Reference`].
     pub targets: Vec<JsonNodeId>,
     pub root: JsonNodeId,
 }
@@ -15,7 +16,7 @@ pub(super) struct JsonGraph {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct JsonNodeId {
     pub index: usize,
-    /// Equal for subschemas that are written alike, also in two graphs. It only says which pair to try first.
+    /// Equal for identically written subschemas, even across graphs. Used only to choose which pair to try first.
     pub fingerprint: u64,
 }
 
@@ -25,7 +26,7 @@ pub(super) struct JsonNode {
     pub has_default: bool,
     /// `"connect.type": "bytes"`.
     pub is_bytes: bool,
-    /// A hash of the title, the description and the like. They tell two members of a combination apart.
+    /// A hash of the annotations, such as the title and description. They distinguish two members of a combination.
     pub notes: u64,
 }
 
@@ -53,9 +54,9 @@ pub(super) enum JsonKind {
     Object(Box<JsonObjectShape>),
     Array(Box<JsonArrayShape>),
     Combined(JsonCombination),
-    /// Its index is one of [`JsonGraph::targets`].
+    /// The ID's index points into [`JsonGraph::targets`].
     Reference(JsonNodeId),
-    /// A `$ref` in a stored schema that another registry has fetched. It reads only itself.
+    /// A `$ref` in a stored schema whose target another registry fetched. It is compatible only with itself.
     Unresolved(String),
 }
 
@@ -82,7 +83,7 @@ pub(super) struct JsonArrayShape {
     pub limits: JsonLimits,
 }
 
-/// What holds for the properties or items that are not listed.
+/// The constraints on properties or items that are not listed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct JsonRest {
     pub additional: JsonAdditional,
@@ -99,11 +100,11 @@ pub(super) enum JsonAdditional {
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct JsonCombination {
     pub criterion: JsonCriterion,
-    /// Each once.
+    /// The members, without duplicates.
     pub members: Vec<JsonNodeId>,
-    /// Only one member was written.
+    /// True if the schema listed only one member.
     pub is_single: bool,
-    /// It stands for several kinds in one schema, and was not written as `allOf`.
+    /// True if the combination represents several kinds in one schema, rather than an explicit `allOf`.
     pub is_implied: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A pattern that can be run, for steps that cover the worst that the engine may do.
+//! A compiled regular expression. Each search is charged enough steps to cover the engine's worst case.
 
 use std::sync::OnceLock;
 
@@ -9,15 +9,15 @@ use super::pattern_syntax::{TranslatedPattern, translate};
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
-/// Most bytes of one automaton.
+/// The maximum size of one automaton, in bytes.
 pub(super) const AUTOMATON_BYTES_MAX: usize = 32 << 20;
-/// Most bytes that an automaton keeps between searches.
+/// The maximum size of the cache that an automaton keeps between searches, in bytes.
 pub(super) const CACHE_BYTES_MAX: usize = 256 << 10;
-/// The engine does not tell how often it has backtracked, so a search is repeated with each of these limits.
+/// The engine does not report how often it backtracked, so a search is retried with each of these limits in turn.
 pub(super) const BACKTRACK_LIMITS: [usize; 3] = [128, 4096, 131_072];
 
 pub(super) struct SchemaPattern {
-    /// As it was written, for messages.
+    /// The pattern as written, for error messages.
     pub shown: String,
     pub translated: TranslatedPattern,
     engines: [OnceLock<Result<Regex, String>>; BACKTRACK_LIMITS.len()],

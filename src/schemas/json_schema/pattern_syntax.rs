@@ -1,14 +1,14 @@
-//! The syntax of `java.util.regex`, in which Confluent reads patterns, translated for `fancy_regex`.
+//! Translates patterns from the syntax of `java.util.regex`, which Confluent uses, to that of `fancy_regex`.
 //!
-//! Invariants: nothing is compiled here, so the work is linear. A pattern that Java accepts is accepted, even if the
-//! engine cannot run it.
+//! Invariants: nothing is compiled here, so translation takes linear time. Any pattern that Java accepts is accepted,
+//! even if the engine cannot run it.
 
 use std::collections::HashMap;
 use std::fmt::Write;
 
-/// Most groups and brackets inside each other.
+/// The maximum nesting depth of groups and character classes.
 const DEPTH_MAX: usize = 250;
-/// A class without a member.
+/// An empty character class, which matches nothing.
 const NOTHING: &str = r"[^\x{0}-\x{10ffff}]";
 const SPACE: &str = r"\x20\t-\r";
 /// Java's names for classes that the engine knows as `[:name:]`.
@@ -22,23 +22,23 @@ pub(super) struct TranslatedPattern {
     pub size: PatternSize,
 }
 
-/// What a pattern, or a part of one, costs.
+/// The cost of a pattern, or of a part of one.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PatternSize {
-    /// Its characters and classes, with counted repetitions written out.
+    /// The number of characters and classes, with counted repetitions expanded.
     pub positions: usize,
-    /// About the states of its automaton, of which a class of Unicode has many.
+    /// The approximate number of automaton states. A Unicode class needs many.
     pub states: usize,
-    /// It has look-around, back-references or the like, which need the engine that backtracks.
+    /// True if the pattern has look-around, backreferences or similar features, which need the backtracking engine.
     pub backtracks: bool,
-    /// Without any backtracking, it reads about this power of the length of the text.
+    /// Even without backtracking, a search reads about (text length)^degree characters.
     pub degree: u32,
 }
 
 enum PatternEscape {
-    /// A code point, perhaps half of a surrogate pair.
+    /// A code point, possibly half of a surrogate pair.
     Code(u32),
-    /// A class in the engine's syntax, and its states.
+    /// A character class in the engine's syntax, and its number of states.
     Class(String, usize),
 }
 
@@ -48,11 +48,11 @@ struct PatternReader<'a> {
     depth: usize,
     groups: usize,
     groups_by_name: HashMap<&'a str, usize>,
-    /// The flag `x`: white space and comments mean nothing.
+    /// True under the `x` flag, which ignores whitespace and comments.
     is_spaced: bool,
 }
 
-/// The error says what is wrong with the pattern.
+/// Translates a pattern. The error describes what is wrong with it.
 pub(super) fn translate(pattern: &str) -> Result<TranslatedPattern, &'static str> {
     let pattern = unquoted(pattern);
     let groups_by_name = HashMap::new();
@@ -121,7 +121,7 @@ impl PatternSize {
 }
 
 impl<'a> PatternReader<'a> {
-    /// Everything up to a closing parenthesis.
+    /// Parses everything up to a closing parenthesis.
     fn alternatives(&mut self) -> Result<PatternSize, &'static str> {
         let mut size = PatternSize::single(1);
         loop {
@@ -145,7 +145,7 @@ impl<'a> PatternReader<'a> {
     }
 
     fn atom(&mut self) -> Result<PatternSize, &'static str> {
-        // In Java a count with nothing before it repeats nothing.
+        // In Java, a repetition count with nothing before it repeats the empty string.
         if self.left.starts_with('{') {
             return Ok(PatternSize::default());
         }
@@ -182,7 +182,7 @@ impl<'a> PatternReader<'a> {
         Ok(atom.times(least, most).and(if is_possessive { PatternSize::special(0) } else { PatternSize::default() }))
     }
 
-    /// What follows `(`.
+    /// Parses a group, after its `(`.
     fn group(&mut self) -> Result<PatternSize, &'static str> {
         let mut size = PatternSize::default();
         if let Some(opening) = ["?=", "?!", "?<=", "?<!", "?>"].into_iter().find(|opening| self.take(opening)) {
@@ -219,7 +219,7 @@ impl<'a> PatternReader<'a> {
         if self.take(")") { Ok(size) } else { Err("unclosed group") }
     }
 
-    /// What follows `[`.
+    /// Parses a character class, after its `[`.
     fn class(&mut self) -> Result<PatternSize, &'static str> {
         let mut states = 1;
         self.out.push('[');
@@ -247,7 +247,7 @@ impl<'a> PatternReader<'a> {
         Ok(PatternSize::single(states))
     }
 
-    /// A character in brackets, or the range that it begins. Returns its states.
+    /// Translates a character in a class, or the range that it begins. Returns the number of states.
     fn range(&mut self, low: u32) -> Result<usize, &'static str> {
         let mut high = low;
         if !self.left.starts_with("-]") && !self.left.starts_with("-[") && self.take("-") {
@@ -274,7 +274,7 @@ impl<'a> PatternReader<'a> {
         }
     }
 
-    /// What follows a backslash outside brackets.
+    /// Parses an escape outside a character class, after its backslash.
     fn escaped_atom(&mut self) -> Result<PatternSize, &'static str> {
         if let Some(special) = ["A", "b", "B", "G", "R", "X", "z", "Z"].into_iter().find(|name| self.take(name)) {
             self.out.extend(["\\", special]);
@@ -303,7 +303,7 @@ impl<'a> PatternReader<'a> {
         Ok(PatternSize::special(1))
     }
 
-    /// The escapes that mean the same inside and outside brackets.
+    /// Parses the escapes that mean the same inside and outside a character class.
     fn escape(&mut self) -> Result<PatternEscape, &'static str> {
         let letter = self.next()?;
         let negation = if letter.is_ascii_uppercase() { "^" } else { "" };
@@ -347,7 +347,7 @@ impl<'a> PatternReader<'a> {
         unit
     }
 
-    /// What follows `\p`, and its states.
+    /// Parses the class name after `\p`, and returns the class with its number of states.
     fn named_class(&mut self) -> Result<(String, usize), &'static str> {
         let name = if self.take("{") { self.until('}').unwrap_or_default() } else { self.run(|_| true, 1) };
         if POSIX.contains(&name) {
@@ -387,7 +387,7 @@ impl<'a> PatternReader<'a> {
         u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == count)
     }
 
-    /// A number that is too large is the largest.
+    /// Parses a number, saturating on overflow.
     fn number(&mut self, radix: u32, count_max: usize) -> Option<u32> {
         let digits = self.run(|digit| digit.is_digit(radix), count_max);
         (!digits.is_empty()).then(|| u32::from_str_radix(digits, radix).unwrap_or(u32::MAX))

@@ -1,7 +1,7 @@
-//! A keyword of our own, through which the validator of the crate `jsonschema` spends the budget of a record.
+//! A custom keyword through which the `jsonschema` crate's validator charges its work to a record's budget.
 //!
-//! Invariants: the crate passes no context to a keyword, so the thread holds the budget while [`metered`] runs. After
-//! the first fault every probe fails at once.
+//! Invariants: the crate passes no context to a keyword, so the budget is held in a thread-local while [`metered`]
+//! runs. After the first error, every probe fails immediately.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -15,35 +15,38 @@ use super::pattern::SchemaPattern;
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
-/// Its value is the index of a [`JsonProbe`].
+/// The custom keyword. Its value is the index of a [`JsonProbe`].
 pub(super) const PROBE_KEYWORD: &str = "probe";
 
 thread_local! {
-    /// The budget, and why the validation was given up.
+    /// The budget, and the error that aborted the validation.
     static METER: RefCell<(WorkBudget, Option<SchemaError>)> = RefCell::default();
 }
 
 #[derive(Clone)]
 pub(super) enum JsonProbe {
-    /// Passes if the budget covers one subschema on the value at hand.
+    /// Passes if the budget covers applying one subschema to the current value.
     Toll(JsonToll),
     /// The keyword `pattern`.
     Pattern(Arc<SchemaPattern>),
-    /// The keyword `uniqueItems`. The crate gives all nestings of empty arrays one hash, and takes quadratic time.
+    /// The keyword `uniqueItems`. The crate's own version hashes all nestings of empty arrays to the same value, and
+    /// takes quadratic time.
     Unique,
     /// Fails with this message.
     Refusal(&'static str),
 }
 
-/// What a subschema costs, without the subschemas in it.
+/// The cost of a subschema, excluding the subschemas nested in it.
 #[derive(Clone, Default)]
 pub(super) struct JsonToll {
     pub steps: usize,
-    /// Those of `patternProperties`. The validator runs them only on names on which they have ended here.
+    /// The patterns of `patternProperties`. The validator runs them only on names for which they have already run to
+    /// completion here.
     pub patterns: Vec<Arc<SchemaPattern>>,
 }
 
-/// Runs a validation on a budget. If that did not suffice, its outcome means nothing.
+/// Runs a validation within a budget. If the budget runs out, the validation's outcome is meaningless and an error is
+/// returned.
 pub(super) fn metered<T>(budget: &mut WorkBudget, validate: impl FnOnce() -> T) -> Result<T, SchemaError> {
     METER.set((std::mem::take(budget), None));
     let outcome = validate();
@@ -104,7 +107,7 @@ impl JsonProbe {
     }
 }
 
-/// The steps to look at a value, without what is in its properties and items.
+/// The steps needed to examine a value, excluding the contents of its properties and items.
 fn width(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len() / 32,

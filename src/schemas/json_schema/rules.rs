@@ -1,5 +1,5 @@
-//! Confluent's rules for which changes of a JSON Schema are compatible. They go keyword by keyword, and prove nothing
-//! about the values that two schemas allow. "Old" is the writer and "new" is the reader.
+//! Confluent's rules for which changes to a JSON Schema are compatible. They compare keyword by keyword, and prove
+//! nothing about the values that two schemas allow. "Old" is the writer and "new" is the reader.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::nodes::{
     JsonObjectShape, JsonRest,
 };
 
-/// Each limit, with the change that adds it and the change that tightens it.
+/// Each limit keyword, with the names of the changes that add it and that tighten it.
 const LIMITS: [(&str, &str, &str); 12] = [
     ("maxLength", "MAX_LENGTH_ADDED", "MAX_LENGTH_DECREASED"),
     ("minLength", "MIN_LENGTH_ADDED", "MIN_LENGTH_INCREASED"),
@@ -26,7 +26,7 @@ const LIMITS: [(&str, &str, &str); 12] = [
     ("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
 ];
 
-/// The two keywords of a [`JsonRest`], each with the change to `false` and the change to a schema.
+/// The two keywords of a [`JsonRest`], each with the names of the changes that set it to `false` and to a schema.
 type JsonRestNames = [(&'static str, &'static str, &'static str); 2];
 
 const REST_OF_OBJECT: JsonRestNames = [
@@ -46,7 +46,7 @@ enum JsonContentModel {
     CoveredBy(JsonNodeId),
 }
 
-/// Compares two nodes, of which neither is a `$ref`.
+/// Compares two nodes, neither of which is a `$ref`.
 pub(super) fn check(comparison: &mut JsonComparison<'_>, old_id: JsonNodeId, new_id: JsonNodeId) -> JsonCheck {
     let (old, new) = comparison.nodes(old_id, new_id);
     match (&old.kind, &new.kind) {
@@ -80,7 +80,7 @@ pub(super) fn check(comparison: &mut JsonComparison<'_>, old_id: JsonNodeId, new
         (JsonKind::Object(old), JsonKind::Object(new)) => check_object(comparison, old, new),
         (JsonKind::Array(old), JsonKind::Array(new)) => check_array(comparison, old, new),
         (JsonKind::Combined(old), JsonKind::Combined(new)) => check_combination(comparison, old, new),
-        // Connect's converter has written decimals both as strings and as numbers.
+        // Kafka Connect's converter has written decimals both as strings and as numbers.
         _ if old.is_bytes && new.is_bytes => Ok(()),
         (_, JsonKind::Combined(new)) if new.is_single || new.criterion != JsonCriterion::All => {
             check_any(comparison, new.members.iter().map(|member| (old_id, *member)))
@@ -189,7 +189,7 @@ fn check_added_property<'a>(
     Ok(())
 }
 
-/// A property or item that only the writer lists, under the reader's content model.
+/// Checks a property or item that only the writer lists against the reader's content model.
 fn check_removed(
     comparison: &mut JsonComparison<'_>,
     at: &[&str],
@@ -264,7 +264,7 @@ fn check_array(comparison: &mut JsonComparison<'_>, old: &JsonArrayShape, new: &
 
 fn check_rest(comparison: &mut JsonComparison<'_>, old: JsonRest, new: JsonRest, names: JsonRestNames) -> JsonCheck {
     let unevaluated = match (unevaluated(comparison.writer, old), unevaluated(comparison.reader, new)) {
-        // To write `true` where nothing was written counts as narrowing.
+        // Adding an explicit `true` where the keyword was absent counts as narrowing.
         (_, JsonAdditional::Allowed) if old.unevaluated.is_none() => {
             (JsonAdditional::Allowed, new.unevaluated.map_or(JsonAdditional::Allowed, JsonAdditional::Schema))
         }
@@ -299,7 +299,8 @@ fn model(graph: &JsonGraph, rest: JsonRest) -> JsonContentModel {
     }
 }
 
-/// An object with `patternProperties` is never open, even for a name that no pattern covers.
+/// The content model for a property name. An object with `patternProperties` is never open, even for a name that no
+/// pattern covers.
 fn model_for_name<'a>(
     comparison: &mut JsonComparison<'a>,
     graph: &JsonGraph,
@@ -353,7 +354,8 @@ fn check_multiple(comparison: &mut JsonComparison<'_>, old: Option<&str>, new: O
     comparison.differ(&["multipleOf"], change)
 }
 
-/// The magnitude of a number other than 0, as digits that do not end in 0 and a power of ten, if the digits fit.
+/// Splits the magnitude of a nonzero number into digits without trailing zeros and a power of ten. `None` if the digits
+/// overflow.
 fn decimal(number: &str) -> Option<(u128, i64)> {
     let (digits, power) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -364,7 +366,8 @@ fn decimal(number: &str) -> Option<(u128, i64)> {
 }
 
 fn divides((mut divisor, divisor_power): (u128, i64), (digits, power): (u128, i64)) -> bool {
-    // Each power of ten between them takes a 2 and a 5 out of the divisor, which has fewer than 128 of them.
+    // Each power of ten between the two numbers removes a factor of 2 and of 5 from the divisor, which has fewer than
+    // 128 such factors.
     for _ in 0..(power - divisor_power).min(128) {
         for factor in [2, 5] {
             divisor /= if divisor.is_multiple_of(factor) { factor } else { 1 };
@@ -373,7 +376,8 @@ fn divides((mut divisor, divisor_power): (u128, i64), (digits, power): (u128, i6
     power >= divisor_power && digits.is_multiple_of(divisor)
 }
 
-/// Demands that `whole` has all of `part`. Else the change is the first if `part` has all of `whole`.
+/// Requires `part` to be a subset of `whole`. Otherwise reports `reversed` if `whole` is a subset of `part`, and
+/// `changed` if not.
 fn check_subset(
     comparison: &mut JsonComparison<'_>,
     at: &[&str],

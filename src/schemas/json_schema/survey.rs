@@ -1,48 +1,48 @@
-//! What the crate `jsonschema` would take to compile a set of definitions, beyond a fixed amount for each. It is paid
-//! beforehand, because the crate counts nothing.
+//! Estimates what it costs the `jsonschema` crate to compile a set of definitions, beyond a fixed amount for each. The
+//! cost is charged in advance, because the crate does not measure its own work.
 
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
-/// The fixed amount, for time and for memory.
+/// The fixed cost of a definition, covering both time and memory.
 pub(super) const DEFINITION_STEPS: usize = 250;
 
-/// How a definition depends on others, which are named by their numbers.
+/// A definition's dependencies on other definitions, which are identified by number.
 #[derive(Default)]
 pub(super) struct JsonOutline {
-    /// All that it refers to.
+    /// All definitions that it references.
     pub links: Vec<usize>,
-    /// Those that it applies to the same value.
+    /// The definitions that it applies to the same value.
     pub applied: Vec<usize>,
-    /// The size of its `patternProperties`.
+    /// The number of entries in its `patternProperties`.
     pub patterns: usize,
     pub has_unevaluated: bool,
 }
 
-/// What a definition applies to the same value, directly or not.
+/// The definitions that a definition applies to the same value, directly or indirectly.
 #[derive(Clone, Copy)]
 struct JsonReach {
-    /// The longest chain of them.
+    /// The length of the longest chain of those definitions.
     chain: usize,
-    /// They and their links, counted once for each way to them.
+    /// The number of those definitions and their links, counted once per path that reaches them.
     size: usize,
 }
 
-/// Spends the steps, and returns the longest chain of definitions on one value.
+/// Charges the estimated steps, and returns the length of the longest chain of definitions on one value.
 pub(super) fn survey(outlines: &[JsonOutline], budget: &mut WorkBudget) -> Result<usize, SchemaError> {
     let reaches = reaches(outlines)?;
     let mut uses = vec![0usize; outlines.len()];
     outlines.iter().flat_map(|outline| &outline.links).for_each(|link| uses[*link] += 1);
     let links: usize = uses.iter().sum();
-    // The crate looks for shared definitions that one value can reach twice, for 64 of them at a time. Each time it
-    // lists the pairs of subschemas that apply to one value, and walks through both of a pair.
+    // The crate looks for shared definitions that one value can reach twice, 64 definitions at a time. Each pass lists
+    // the pairs of subschemas that apply to one value, and traverses both members of each pair.
     let passes = uses.iter().filter(|uses| **uses > 1).count().div_ceil(64);
     budget.spend(links.saturating_mul(passes) / 4)?;
     for (outline, reach) in outlines.iter().zip(&reaches) {
         let may_share = |number: &&usize| uses[**number] > 1 || !outlines[**number].links.is_empty();
         let others = (outline.applied.iter().filter(may_share).count() + outline.patterns).saturating_sub(1);
         budget.spend(others.saturating_mul(reach.size.min(2 * links)).saturating_mul(8 + passes) / 16)?;
-        // For `unevaluated…` it compiles a second walk through all that applies to the value.
+        // For `unevaluated…`, the crate compiles a second traversal of everything that applies to the value.
         if outline.has_unevaluated {
             budget.spend(reach.size.saturating_mul(DEFINITION_STEPS / 8))?;
         }

@@ -10,7 +10,7 @@ use super::parser::parse;
 use crate::budget::WorkBudget;
 use crate::terms::{SchemaError, Strictness};
 
-/// In `built_in.proto`, this begins each file, and its path follows.
+/// The marker that starts each file in `built_in.proto`. It is followed by the file's path.
 const FILE_MARK: &str = "\n// file ";
 
 pub(super) fn built_in() -> &'static ProtoNames {

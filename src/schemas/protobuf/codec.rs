@@ -9,13 +9,13 @@ use super::tree::{FIELD_NUMBER_MAX, ProtoLabel};
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
-/// The seconds of a `Duration`: 10,000 years.
+/// The valid range of seconds in a `Duration`: 10,000 years in either direction.
 pub(super) const DURATION_SECONDS: std::ops::RangeInclusive<i64> = -315_576_000_000..=315_576_000_000;
 /// In readable JSON, this message is a number.
 pub(super) const CONFLUENT_DECIMAL: &str = "confluent.type.Decimal";
 pub(super) const NULL_VALUE: &str = "google.protobuf.NullValue";
 
-/// The types that have a JSON form of their own, by their name in `google.protobuf`.
+/// The well-known types that have a special JSON form, by their name in `google.protobuf`.
 const FORMS: [(&str, MessageForm); 16] = [
     ("Any", MessageForm::Any),
     ("Timestamp", MessageForm::Timestamp),
@@ -35,7 +35,7 @@ const FORMS: [(&str, MessageForm); 16] = [
     ("BytesValue", MessageForm::Wrapper),
 ];
 
-/// By full name.
+/// The layouts of messages and enums, keyed by full name.
 #[derive(Default)]
 pub(super) struct RecordLayouts {
     messages: BTreeMap<String, MessageLayout>,
@@ -46,14 +46,14 @@ pub(super) struct MessageLayout {
     pub name: String,
     pub form: MessageForm,
     pub is_proto3: bool,
-    /// By number. Of two fields with one number the first counts.
+    /// The fields by number. If two fields have the same number, the first wins.
     pub fields: BTreeMap<i32, FieldLayout>,
     /// The number of each field by its name and by its JSON name.
     pub numbers: BTreeMap<String, i32>,
     pub required: Vec<i32>,
 }
 
-/// What a message is in JSON.
+/// How a message is represented in JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MessageForm {
     Object,
@@ -70,16 +70,17 @@ pub(super) enum MessageForm {
 #[derive(Default)]
 pub(super) struct EnumLayout {
     pub numbers: BTreeMap<String, i32>,
-    /// Of two names for one number the first counts.
+    /// The names by number. If two names have the same number, the first wins.
     pub names: BTreeMap<i32, String>,
     /// The value of a field that is not set.
     pub default: i32,
-    /// True in proto3, where a number needs no name.
+    /// True in proto3, where enums are open: a number need not have a name.
     pub is_open: bool,
 }
 
 impl RecordLayouts {
-    /// It has all types of the schema and its references, since an `Any` may hold each, and the built-in ones in use.
+    /// Builds layouts for all types in the schema and its references, since an `Any` may hold any of them, and for the
+    /// built-in types in use.
     pub fn new(names: &ProtoNames, budget: &mut WorkBudget) -> Result<RecordLayouts, SchemaError> {
         let mut layouts = RecordLayouts::default();
         let mut waiting: Vec<Arc<ProtoType>> = names.types().cloned().collect();
@@ -147,7 +148,8 @@ impl MessageLayout {
         MessageLayout { name: of.name.clone(), form, is_proto3: of.file.is_proto3(), fields, numbers, required }
     }
 
-    /// A field that the form of this message needs. A reference may have replaced the built-in type.
+    /// Looks up a field that this message's JSON form requires. It can be missing if a reference has replaced the
+    /// built-in type.
     pub fn field(&self, number: i32) -> Result<&FieldLayout, SchemaError> {
         self.fields.get(&number).ok_or_else(|| SchemaError(format!("{} has no field {number}", self.name)))
     }

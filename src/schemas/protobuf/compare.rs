@@ -1,4 +1,5 @@
-//! Whether one schema reads what another wrote, by Confluent's rules: messages are matched by name, fields by number.
+//! Checks whether one schema can read data written with another, using Confluent's rules: messages are matched by name,
+//! and fields by number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use super::tree::{ProtoFile, ProtoLabel, ProtoMessage, joined};
 use crate::budget::WorkBudget;
 use crate::terms::{Incompatibility, SchemaError};
 
-/// Confluent's `errorType` and its sentence, in which `@` is the path, `<r>` the reader and `<w>` the writer.
+/// Confluent's `errorType` and its message template, in which `@` is the path, `<r>` the reader and `<w>` the writer.
 type ProtoFinding = (&'static str, &'static str);
 
 const PACKAGE_CHANGED: ProtoFinding =
@@ -45,20 +46,20 @@ const MOVED_TO_EXISTING: ProtoFinding = (
     "A field in the oneof at path '@' in the <r> schema is outside an existing oneof in the <w> schema",
 );
 
-/// In each pair here, the reader's comes first and the writer's second.
+/// The state of a comparison. In every pair, the reader comes first and the writer second.
 struct ProtoComparison<'a> {
     names: [&'a ProtoNames; 2],
     budget: &'a mut WorkBudget,
     findings: Vec<Incompatibility>,
-    /// It counts on when `findings` is full.
+    /// The number of incompatibilities found. It keeps counting after `findings` is full.
     found: usize,
-    /// The verdict on each pair of imported messages. A pair that is under comparison counts as compatible.
+    /// The result for each pair of imported messages. A pair that is still being compared counts as compatible.
     verdicts: BTreeMap<[String; 2], bool>,
 }
 
 type NumberedFields<'a> = BTreeMap<i32, &'a FieldLayout>;
 
-/// The reader comes first in each pair.
+/// Compares two files. The reader comes first in each pair.
 pub(super) fn compare(
     files: [&ProtoFile; 2],
     names: [&ProtoNames; 2],
@@ -74,7 +75,7 @@ pub(super) fn compare(
 }
 
 impl ProtoComparison<'_> {
-    /// Compares the messages that two messages declare. Groups and the entries of maps go with their fields.
+    /// Compares the messages nested in two messages. Groups and map entries are added and removed with their fields.
     fn nested(&mut self, outer: [&ProtoMessage; 2], scopes: [&str; 2], path: &str) -> Result<(), SchemaError> {
         let [reader, writer] = outer;
         self.budget.spend(reader.declared.messages.len())?;
@@ -219,7 +220,7 @@ fn by_oneof<'a>(
     (plain, oneofs)
 }
 
-/// Nothing for a message.
+/// The compatibility family of a field's type; `None` for a message.
 fn family_of(holds: &ProtoHeld) -> Option<ProtoScalar> {
     match holds {
         ProtoHeld::Scalar(scalar) => Some(family(*scalar)),
@@ -228,7 +229,7 @@ fn family_of(holds: &ProtoHeld) -> Option<ProtoScalar> {
     }
 }
 
-/// One type stands for all that can read each other's values.
+/// Maps a scalar type to one representative of all the types that can read each other's values.
 fn family(scalar: ProtoScalar) -> ProtoScalar {
     match scalar {
         ProtoScalar::Int32 | ProtoScalar::Uint32 | ProtoScalar::Uint64 | ProtoScalar::Bool => ProtoScalar::Int64,

@@ -1,4 +1,4 @@
-//! An example of a message, in readable JSON: every field, and the first of each oneof.
+//! Generates an example message in readable JSON. It includes every field, but only the first of each oneof.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-/// Messages below so many others are omitted.
+/// Messages nested inside this many others are omitted.
 const DEPTH_MAX: usize = 5;
 
 pub(super) struct ProtoExample<'a> {
     pub layouts: &'a RecordLayouts,
     pub budget: &'a mut WorkBudget,
     pub now_s: i64,
-    /// The messages around the current one.
+    /// The messages that enclose the current one.
     pub outer: Vec<String>,
 }
 

@@ -1,6 +1,7 @@
-//! From the bytes of a `FileDescriptorProto` to a tree. The numbers of fields here are those of `descriptor.proto`.
+//! Converts a serialized `FileDescriptorProto` to a syntax tree. The field numbers here are those of
+//! `descriptor.proto`.
 //!
-//! As in Confluent, the entries of a map stay a nested message, because they count in a record's message indexes.
+//! As in Confluent, a map's entry type remains a nested message, because it is counted in a record's message indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,8 +34,8 @@ struct SiblingMessages {
     places: BTreeMap<String, usize>,
 }
 
-/// Custom options are looked up in `names`. With `as_confluent` it loses what Confluent loses: custom options other
-/// than Confluent's own, weak imports, and the difference between a group and a message.
+/// Decodes a descriptor, looking up custom options in `names`. With `as_confluent`, it drops what Confluent drops:
+/// custom options other than Confluent's own, weak imports, and the distinction between a group and a message.
 pub(super) fn from_descriptor(
     bytes: &[u8],
     names: &ProtoNames,
@@ -143,7 +144,7 @@ impl DescriptorReader<'_> {
         Ok(ProtoField { label, kind, name, number: wire.int32(3), options })
     }
 
-    /// One `extend` for each message that is extended.
+    /// Reads the extensions, grouped into one `extend` per extended message.
     fn extends(
         &mut self,
         wire: &WireMessage<'_>,
@@ -175,7 +176,7 @@ impl DescriptorReader<'_> {
         })
     }
 
-    /// The ranges in field `number`, and the names in the field after it.
+    /// Reads the reserved ranges from field `number`, and the reserved names from the next field.
     fn reserved(
         &mut self,
         wire: &WireMessage<'_>,
@@ -231,7 +232,7 @@ impl SiblingMessages {
     }
 }
 
-/// The end of a message's range lies `past` its last number by 1, that of an enum's by 0.
+/// Reads a range. `past` is how far the stored end lies beyond the last number: 1 for a message, 0 for an enum.
 fn range(wire: &WireMessage<'_>, past: i32) -> Vec<ProtoRange> {
     let first = wire.int32(1);
     let last = wire.int32(2).saturating_sub(past);
@@ -249,12 +250,12 @@ fn default_value(written: &[u8], type_name: &str) -> Option<ProtoValue> {
     }
 }
 
-/// The name of what a descriptor describes.
+/// Reads a descriptor's name.
 fn identifier(wire: &WireMessage<'_>) -> Result<String, SchemaError> {
     checked(wire.text(1)?, is_identifier)
 }
 
-/// A name with dots.
+/// Reads a dotted name.
 fn path(wire: &WireMessage<'_>, number: i32) -> Result<String, SchemaError> {
     let is_path = |name: &str| is_word(name) && name.strip_prefix('.').unwrap_or(name).split('.').all(is_identifier);
     checked(wire.text(number)?, is_path)

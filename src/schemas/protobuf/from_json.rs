@@ -1,5 +1,5 @@
-//! From Protobuf's JSON mapping to the bytes of a record. Equal JSON gives equal bytes, as keys need: fields are
-//! written by number, and the entries of a map in their order.
+//! Converts Protobuf's JSON mapping to a record's bytes. Equal JSON produces equal bytes, which record keys require:
+//! fields are written in field number order, and map entries in their input order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +23,11 @@ struct ProtoEncoder<'a> {
     budget: &'a mut WorkBudget,
     depth: usize,
     is_readable: bool,
-    /// The path to the value that was rejected, from its end.
+    /// The path to the rejected value, innermost segment first.
     failed_in: Vec<String>,
 }
 
-/// The bytes of the message with this full name.
+/// Encodes `value` as the message with this full name.
 pub(super) fn encode(
     layouts: &RecordLayouts,
     style: JsonStyle,
@@ -188,7 +188,7 @@ impl ProtoEncoder<'_> {
         Ok(())
     }
 
-    /// The bits or the bytes of one value.
+    /// Encodes one value, as either numeric bits or bytes.
     fn value(&mut self, field: &FieldLayout, value: &Json) -> Result<(u64, Vec<u8>), SchemaError> {
         let unfit = |type_name: &str| misfit(value, &format!("field {} of type {type_name}", field.name));
         let (bits, bytes) = match &field.holds {
@@ -214,7 +214,7 @@ impl ProtoEncoder<'_> {
     }
 }
 
-/// For other fields, `null` means that they are not set.
+/// True if `null` is a value of this field. For other fields, `null` means that the field is not set.
 fn takes_null(field: &FieldLayout) -> bool {
     match &field.holds {
         ProtoHeld::Enum(held, _) => held.name == NULL_VALUE,
@@ -223,7 +223,7 @@ fn takes_null(field: &FieldLayout) -> bool {
     }
 }
 
-/// Numbers and booleans may be in quotes. Java also takes them for a string.
+/// Encodes a scalar. Numbers and booleans may be quoted. As in Java, they are also accepted for a string field.
 fn scalar_value(scalar: ProtoScalar, value: &Json) -> Option<(u64, Vec<u8>)> {
     let text = match value {
         Json::String(text) | Json::Number(text) => text,
@@ -248,7 +248,7 @@ fn scalar_value(scalar: ProtoScalar, value: &Json) -> Option<(u64, Vec<u8>)> {
     Some((bits, Vec::new()))
 }
 
-/// An integer, which may be written as `1.0` or `1e3`. No digit is lost on the way.
+/// Parses an integer, which may be written as `1.0` or `1e3`, without losing any digit.
 fn whole_number(text: &str) -> Option<i128> {
     if let Ok(number) = text.parse() {
         return Some(number);
@@ -263,7 +263,7 @@ fn whole_number(text: &str) -> Option<i128> {
 }
 
 fn seconds_and_nanos(form: MessageForm, text: &str) -> Option<[i64; 2]> {
-    // The library's parsers are only for short texts in ASCII.
+    // The library's parsers handle only short ASCII strings.
     let text = Some(text).filter(|text| text.is_ascii() && text.len() <= 40)?;
     let (seconds, nanos, range) = if form == MessageForm::Timestamp {
         let has_short_year = text.as_bytes().get(4) == Some(&b'-') && text.as_bytes()[0].is_ascii_digit();

@@ -1,4 +1,4 @@
-//! A field with its type resolved: what its values are, and how they lie on the wire.
+//! A field with its type resolved: what its values are, and how they are encoded on the wire.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ pub(super) struct FieldLayout {
     pub name: String,
     pub json_name: String,
     pub number: i32,
-    /// Only a label that is written.
+    /// The label, only if it is written explicitly.
     pub label: Option<ProtoLabel>,
-    /// The key of a map, whether that is written as `map<…>` or with a message for its entries.
+    /// The key type of a map, whether the map is written as `map<…>` or with an entry message.
     pub key: Option<ProtoScalar>,
     pub holds: ProtoHeld,
     pub is_group: bool,
@@ -110,7 +110,7 @@ impl FieldLayout {
         self.key.is_some() || self.label == Some(ProtoLabel::Repeated)
     }
 
-    /// How one value, or one entry of a map, lies on the wire.
+    /// The wire type of one value, or of one map entry.
     pub fn wire_kind(&self) -> WireKind {
         match (&self.holds, self.key) {
             (ProtoHeld::Scalar(scalar), None) => scalar.wire_kind(),

@@ -1,5 +1,5 @@
-//! Protobuf: a `.proto` text or a descriptor in base64 becomes a tree, which is printed, compared, turned into a
-//! descriptor again, or used for records.
+//! Protobuf schemas. A `.proto` text or a base64-encoded descriptor is parsed into a syntax tree, which can be printed,
+//! compared, converted back to a descriptor, or used to encode and decode records.
 
 mod built_in;
 mod codec;
@@ -39,12 +39,12 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
 
-/// Most message types of one file that are listed.
+/// The maximum number of message types listed for one file.
 const MESSAGE_TYPES_MAX: usize = 10_000;
 
 pub(crate) struct ProtobufSchema {
     file: Arc<ProtoFile>,
-    /// What the file was read from, if that was no text.
+    /// The descriptor that the file was read from, if it was not parsed from text.
     descriptor: Option<Vec<u8>>,
     /// The file whose messages the records hold.
     of_records: Arc<ProtoFile>,
@@ -92,7 +92,7 @@ impl ProtobufSchema {
         })
     }
 
-    /// A descriptor has the identity of the text that Confluent stored for it, without its custom options.
+    /// The identity of a descriptor is that of the text that Confluent stored for it, without its custom options.
     pub(crate) fn identity(&self, budget: &mut WorkBudget) -> Result<String, SchemaError> {
         match &self.descriptor {
             Some(bytes) => print(&from_descriptor(bytes, &self.names, true, budget)?, true, budget),
@@ -128,7 +128,7 @@ impl ProtobufSchema {
         found.into_iter().skip(1).map(|(name, indexes, _)| (name, indexes)).collect()
     }
 
-    /// As in Confluent, every outermost message counts.
+    /// As in Confluent, all top-level messages are searched.
     pub(crate) fn has_field(&self, name: &str) -> bool {
         let messages = &self.of_records.declared.messages;
         messages.iter().flat_map(|message| message.all_fields()).any(|(_, field)| field.name == name)
@@ -164,7 +164,8 @@ impl ProtobufCodec {
     ) -> Result<(), SchemaError> {
         let name = self.message_at(indexes)?;
         let before = out.len();
-        to_json::decode(&self.layouts, (style, &name), payload, out, budget).inspect_err(|_| out.truncate(before))
+        let target = to_json::DecodeTarget { style, name: &name };
+        to_json::decode(&self.layouts, target, payload, out, budget).inspect_err(|_| out.truncate(before))
     }
 
     pub(crate) fn check_fields(
@@ -208,7 +209,8 @@ impl ProtobufCodec {
     }
 }
 
-/// Parses a text or a descriptor, and adds what it declares. It gives the file, and the bytes of a descriptor.
+/// Parses a text or a descriptor, and adds its declarations to `names`. Returns the file and, for a descriptor, its
+/// bytes.
 fn add_file(
     path: &str,
     text: &str,
@@ -237,7 +239,7 @@ fn add_file(
     Ok((read()?, Some(bytes)))
 }
 
-/// A file that holds nothing but one `import public` stands for the file that it imports.
+/// If a file contains nothing but one `import public`, returns the imported file, which is used in its place.
 fn passed_on<'a>(file: &ProtoFile, names: &'a ProtoNames) -> Option<&'a Arc<ProtoFile>> {
     let [(ProtoImport::Public, path)] = &file.imports[..] else { return None };
     let declared = &file.declared;

@@ -1,5 +1,5 @@
-//! The types and extensions that a file can name. As in Confluent, those are all of its references and all built-in
-//! files, whether it imports them or not.
+//! Name resolution for types and extensions. As in Confluent, a file can use those of all its references and of all
+//! built-in files, whether it imports them or not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use crate::terms::SchemaError;
 /// The path of the schema's own file.
 pub(super) const OWN_PATH: &str = "";
 
-/// Of two declarations with one name, the later one counts.
+/// A symbol table. If two declarations have the same name, the later one wins.
 #[derive(Default)]
 pub(super) struct ProtoNames {
     files: BTreeMap<String, Arc<ProtoFile>>,
     types: BTreeMap<String, Arc<ProtoType>>,
     extensions: BTreeMap<String, Arc<ProtoExtension>>,
-    /// By the message that they extend, and their number.
+    /// Extensions keyed by the message that they extend and their field number.
     numbered: BTreeMap<(String, i32), Arc<ProtoExtension>>,
-    /// It is called only for a name that could be built in, so most schemas never load those files.
+    /// Loads the built-in files. It is called only for a name that could be built in, so most schemas never load them.
     built_in: Option<fn() -> &'static ProtoNames>,
 }
 
 pub(super) struct ProtoType {
-    /// In full, without a leading dot.
+    /// The full name, without a leading dot.
     pub name: String,
     pub path: Arc<str>,
     pub file: Arc<ProtoFile>,
@@ -37,7 +37,7 @@ pub(super) enum ProtoBody {
 }
 
 pub(super) struct ProtoExtension {
-    /// In full, without a leading dot.
+    /// The full name, without a leading dot.
     pub name: String,
     /// The package or message in which it is declared.
     pub scope: String,
@@ -49,7 +49,8 @@ pub(super) struct ProtoExtension {
 struct AddedProtoFile<'a> {
     path: Arc<str>,
     file: &'a Arc<ProtoFile>,
-    /// Each with the name of what it extends, which can be resolved only when all types are known.
+    /// Each extension with the name of the message that it extends, which can be resolved only once all types are
+    /// known.
     extensions: Vec<(&'a str, Arc<ProtoExtension>)>,
 }
 
@@ -88,7 +89,7 @@ impl ProtoNames {
         self.types.get(full_name).or_else(|| built_in().filter(|found| !self.files.contains_key(&*found.path)))
     }
 
-    /// The type that `name` means inside `scope`.
+    /// Resolves the type name `name` within `scope`.
     pub fn find_type(
         &self,
         scope: &str,
@@ -98,12 +99,12 @@ impl ProtoNames {
         search(scope, name, budget, |full_name| self.type_named(full_name))
     }
 
-    /// As [`ProtoNames::find_type`], for a type that must exist.
+    /// Like [`ProtoNames::find_type`], but fails if the type does not exist.
     pub fn resolve(&self, scope: &str, name: &str, budget: &mut WorkBudget) -> Result<&Arc<ProtoType>, SchemaError> {
         self.find_type(scope, name, budget)?.ok_or_else(|| unknown_type(name))
     }
 
-    /// The extension that `name` means inside `scope`.
+    /// Resolves the extension name `name` within `scope`.
     pub fn find_extension(
         &self,
         scope: &str,
@@ -197,7 +198,7 @@ pub(super) fn unknown_type(name: &str) -> SchemaError {
     SchemaError(format!("Could not resolve type: {name}"))
 }
 
-/// Tries the name in `scope` and in each scope around it.
+/// Looks up the name in `scope`, and then in each enclosing scope.
 fn search<T>(
     mut scope: &str,
     name: &str,

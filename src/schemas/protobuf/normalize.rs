@@ -1,8 +1,10 @@
-//! The tree for `normalize=true`: names in full, maps as `map<…>`, and all sorted whose order means nothing. Messages
-//! keep their order, because records name them by position.
+//! Normalizes a syntax tree for `normalize=true`: names are fully qualified, maps are written as `map<…>`, and
+//! everything whose order is insignificant is sorted. Messages keep their order, because records identify them by
+//! position.
 //!
-//! It differs from Confluent where `protoc` would refuse the result or read something else: it never rounds a number,
-//! it merges `(a).b.c` and `(a).b.d` into one `b`, not into a list, and an enum that begins with 0 still does.
+//! The result differs from Confluent's where `protoc` would reject that or read it differently: numbers are never
+//! rounded, `(a).b.c` and `(a).b.d` are merged into one `b` instead of a list, and an enum that begins with 0 still
+//! does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -130,7 +132,7 @@ impl ProtoNormalizer<'_> {
         Ok(format!(".{}", self.names.resolve(scope, name, self.budget)?.name))
     }
 
-    /// A declared option gets its full name, and occurs once unless it is repeated.
+    /// Normalizes options. A declared option gets its full name, and occurs only once unless it is repeated.
     fn options(&mut self, options: &mut Vec<ProtoOption>, scope: &str) -> Result<(), SchemaError> {
         let mut places = BTreeMap::new();
         for mut option in std::mem::take(options) {
@@ -156,7 +158,7 @@ impl ProtoNormalizer<'_> {
         options.iter_mut().try_for_each(|option| self.value(&mut option.value, scope))
     }
 
-    /// Sets the field at `path` of the message `into`; without a path, each field that `value` has.
+    /// Sets the field at `path` in the message `into`. If the path is empty, sets each field that `value` has.
     fn merge(&mut self, into: &mut ProtoValue, path: &[String], value: ProtoValue) -> Result<(), SchemaError> {
         match (into, path, value) {
             (ProtoValue::Message(entries), [key, rest @ ..], value) => {
@@ -214,7 +216,7 @@ fn nested(path: &[String], value: ProtoValue) -> ProtoValue {
     path.iter().rfold(value, |value, key| ProtoValue::Message(vec![(key.clone(), value)]))
 }
 
-/// One statement for each range, the numbers before the names.
+/// Splits the statements into one per range, with numbers sorted before names.
 fn one_by_one(statements: &[Vec<ProtoRange>]) -> Vec<Vec<ProtoRange>> {
     let mut ranges: Vec<_> = statements.iter().flatten().collect();
     ranges.sort_by_key(|range| match range {
@@ -228,7 +230,7 @@ fn one_by_one(statements: &[Vec<ProtoRange>]) -> Vec<Vec<ProtoRange>> {
     ranges.into_iter().map(|range| vec![shortest(range)]).collect()
 }
 
-/// A number in decimal digits without an exponent, unless that would take very many.
+/// Rewrites a number in decimal without an exponent, unless that would take very many digits.
 fn plain_number(word: &str) -> Option<String> {
     if !word.starts_with(|first: char| first.is_ascii_digit() || first == '-') {
         return None;

@@ -1,5 +1,5 @@
-//! Options between their text and the bytes that a descriptor holds. An option that is not declared, or whose value
-//! does not fit its type, has no other form, and is left out.
+//! Converts options between their text form and their encoding in a descriptor. An option that is not declared, or
+//! whose value does not match its type, cannot be converted and is omitted.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -31,7 +31,7 @@ static STANDARD: LazyLock<ProtoNames> = LazyLock::new(|| {
     names
 });
 
-/// Translates the options of one file. An `owner` is the name of their message, such as `FieldOptions`.
+/// Converts the options of one file. An `owner` is the name of an options message, such as `FieldOptions`.
 pub(super) struct ProtoOptions<'a> {
     pub names: &'a ProtoNames,
     pub budget: &'a mut WorkBudget,
@@ -50,7 +50,7 @@ impl ProtoOptions<'_> {
         Ok(out)
     }
 
-    /// The standard options first, then Confluent's, then the other custom ones.
+    /// Decodes options: the standard ones first, then Confluent's, then the other custom ones.
     pub fn decode(
         &mut self,
         wire: &WireMessage<'_>,
@@ -245,14 +245,14 @@ impl ProtoOptions<'_> {
     }
 }
 
-/// The standard options of `owner` that are wanted, by their name and number.
+/// The standard options of `owner` that `is_wanted` selects by name and number.
 fn standard_fields(owner: &str, is_wanted: impl Fn(&str, i32) -> bool) -> Result<Vec<FieldLayout>, SchemaError> {
     let message = STANDARD.type_named(owner).and_then(|found| found.message()).ok_or_else(|| unknown_type(owner))?;
     let wanted = message.fields.iter().filter(|field| is_wanted(&field.name, field.number));
     wanted.map(|field| FieldLayout::of(field, owner, &STANDARD, &mut WorkBudget::default())).collect()
 }
 
-/// The text format names a group by its type.
+/// A field's key in the text format, which identifies a group by its type name.
 fn key_of(field: &FieldLayout) -> &str {
     match &field.holds {
         ProtoHeld::Message(held) if field.is_group => held.name.rsplit('.').next().unwrap_or_default(),
@@ -260,8 +260,8 @@ fn key_of(field: &FieldLayout) -> &str {
     }
 }
 
-/// Puts the value of the parameters `precision` and `scale` before their key, as Confluent does. False if the option
-/// says nothing.
+/// For the parameters `precision` and `scale`, puts the value before the key, as Confluent does. Returns false if the
+/// option is empty.
 fn arrange_meta(meta: &mut ProtoValue) -> bool {
     let ProtoValue::Message(entries) = meta else { return true };
     if let Some((_, ProtoValue::List(params))) = entries.iter_mut().find(|(key, _)| key == "params") {

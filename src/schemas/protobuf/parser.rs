@@ -1,5 +1,5 @@
-//! From the text of a `.proto` file to its tree. It takes what Confluent takes and what `protoc` takes, but no
-//! editions; it checks the syntax only.
+//! Parses the text of a `.proto` file into a syntax tree. It accepts whatever Confluent or `protoc` accepts, except
+//! editions, and checks only the syntax.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) fn parse(text: &str, strictness: Strictness, budget: &mut WorkBudget)
     ProtoParser { scanner, is_new: strictness == Strictness::New, is_proto3: false }.file()
 }
 
-/// Refuses a file that declares one name twice at its top, as Confluent does.
+/// Rejects a file that declares the same top-level name twice, as Confluent does.
 pub(super) fn check_unique(file: &ProtoFile) -> Result<(), SchemaError> {
     let messages = file.declared.messages.iter().map(|message| (false, &message.name));
     let enums = file.declared.enums.iter().map(|one| (false, &one.name));
@@ -88,7 +88,7 @@ impl ProtoParser<'_> {
         Ok(import)
     }
 
-    /// False if `word` begins no message, enum or `extend`.
+    /// Parses a message, enum or `extend`. Returns false if `word` begins none of these.
     fn declaration(&mut self, word: &str, into: &mut ProtoDeclarations, depth: usize) -> Result<bool, SchemaError> {
         match word {
             "message" => {
@@ -163,7 +163,7 @@ impl ProtoParser<'_> {
         self.field(Some(label), word, depth)
     }
 
-    /// The field whose type begins with `word`.
+    /// Parses a field whose type begins with `word`.
     fn field(&mut self, label: Option<ProtoLabel>, word: &str, depth: usize) -> Result<ProtoField, SchemaError> {
         let kind = if word == "map" && self.scanner.take(b'<') {
             self.map_type(label)?
@@ -193,7 +193,7 @@ impl ProtoParser<'_> {
         Ok(ProtoFieldType::Map(key, value))
     }
 
-    /// What follows the name of a field or of an enum value.
+    /// Parses the `= number` that follows the name of a field or enum value.
     fn number_of(&mut self, name: &str) -> Result<i32, SchemaError> {
         if name.starts_with(|first: char| first.is_ascii_digit()) {
             return Err(self.scanner.error(&format!("the name {name} cannot start with a digit")));
@@ -323,7 +323,7 @@ impl ProtoParser<'_> {
             } else {
                 return Err(self.scanner.expected("'='"));
             }
-            // Normalising makes a message of each part of the path.
+            // Normalization turns each part of the path into a nested message.
             depth = path.len().checked_sub(1).map_or(Ok(0), deeper)?;
         }
         Ok(ProtoOption { name, is_custom, path, value: self.value(depth)? })
@@ -355,7 +355,7 @@ impl ProtoParser<'_> {
         }
     }
 
-    /// A message in Protobuf's text format, up to `end`.
+    /// Parses a message in Protobuf's text format, up to `end`.
     fn entries(&mut self, end: u8, depth: usize) -> Result<ProtoValue, SchemaError> {
         self.scanner.spend()?;
         let mut entries = Vec::<(String, ProtoValue)>::new();
@@ -376,7 +376,7 @@ impl ProtoParser<'_> {
         Ok(ProtoValue::Message(entries))
     }
 
-    /// The name of a field, or in brackets that of an extension or the address of an `Any`'s type.
+    /// Parses a key: a field name or, in brackets, an extension name or the type URL of an `Any`.
     fn key(&mut self) -> Result<String, SchemaError> {
         if !self.scanner.take(b'[') {
             return Ok(self.scanner.word()?.into());
@@ -390,7 +390,8 @@ impl ProtoParser<'_> {
     }
 }
 
-/// Confluent prints `default` and `json_name` after the other options, and in quotes or not by the field's type.
+/// Moves `default` and `json_name` after the other options, and quotes them or not according to the field's type,
+/// because Confluent prints them that way.
 fn with_specials_last(mut options: Vec<ProtoOption>, kind: &ProtoFieldType) -> Vec<ProtoOption> {
     let holds_text = matches!(kind, ProtoFieldType::Named(name) if name == "string" || name == "bytes");
     for (name, is_text) in [("default", holds_text), ("json_name", true)] {

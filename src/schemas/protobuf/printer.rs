@@ -1,7 +1,8 @@
-//! The text of a tree, as Confluent prints it. The text is part of the API: ids and guids follow from it.
+//! Prints a syntax tree as Confluent does. The text is part of the API, because schema IDs and GUIDs are derived from
+//! it.
 //!
-//! It differs only where Confluent's text would mean something else than the schema: it keeps weak imports, all that a
-//! group holds, and bytes that are not UTF-8, and it puts the default of a `bytes` field in quotes.
+//! The output differs only where Confluent's would change the schema's meaning: it preserves weak imports, the full
+//! contents of groups and bytes that are not UTF-8, and it quotes the default of a `bytes` field.
 
 use super::tree::{
     FIELD_NUMBER_MAX, ProtoDeclarations, ProtoEnum, ProtoEnumValue, ProtoExtend, ProtoField, ProtoFieldType, ProtoFile,
@@ -232,7 +233,8 @@ impl ProtoPrinter<'_> {
         self.put(&[close]);
     }
 
-    /// Items of one kind, after a line break. That ends the line of a brace, or else makes an empty line.
+    /// Prints items of one kind, preceded by a line break. The break either ends the line of an opening brace or adds
+    /// an empty line.
     fn section<T>(&mut self, indent: usize, items: impl IntoIterator<Item = T>, print: impl Fn(&mut Self, T)) {
         let mut items = items.into_iter().peekable();
         if items.peek().is_some() {
@@ -247,7 +249,8 @@ impl ProtoPrinter<'_> {
         self.depth -= indent;
     }
 
-    /// Confluent indents empty lines too. Once the budget is used up nothing is added, and `print` fails.
+    /// Appends text, indenting empty lines too, as Confluent does. Once the budget is exhausted, nothing is appended
+    /// and `print` fails.
     fn put(&mut self, parts: &[&str]) {
         let indent = if self.out.ends_with('\n') { 2 * self.depth } else { 0 };
         let bytes = indent + parts.iter().map(|part| part.len()).sum::<usize>();

@@ -1,11 +1,11 @@
-//! The scalar types of Protobuf, and their numbers in text and on the wire.
+//! Protobuf's scalar types, and how their numeric values are represented in text and on the wire.
 
 use std::fmt::LowerExp;
 
 use super::wire::WireKind;
 use crate::json::java_double;
 
-/// With the numbers of descriptors.
+/// A scalar type. The discriminants are the type numbers used in descriptors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProtoScalar {
     Double = 1,
@@ -65,7 +65,7 @@ impl ProtoScalar {
         matches!(self, Self::Double | Self::Float)
     }
 
-    /// True for the integers of 64 bits.
+    /// True for the 64-bit integer types.
     pub fn is_long(self) -> bool {
         matches!(self, Self::Int64 | Self::Uint64 | Self::Fixed64 | Self::Sfixed64 | Self::Sint64)
     }
@@ -79,7 +79,7 @@ impl ProtoScalar {
         }
     }
 
-    /// The bits on the wire, if this is a type of integer that holds the number.
+    /// The wire bits of `number`, if this is an integer type that can hold it.
     pub fn integer_bits(self, number: i128) -> Option<u64> {
         let zigzag = |number: i64| ((number << 1) ^ (number >> 63)) as u64;
         match self {
@@ -98,7 +98,7 @@ impl ProtoScalar {
         if self == Self::Float { (number as f32).to_bits().into() } else { number.to_bits() }
     }
 
-    /// The bits on the wire of a number or a boolean as a `.proto` file spells it.
+    /// The wire bits of a number or boolean literal in a `.proto` file.
     pub fn bits_of(self, word: &str) -> Option<u64> {
         match (self, word) {
             (Self::Bool, "true" | "True" | "t" | "1") => Some(1),
@@ -136,13 +136,13 @@ pub(super) fn parse_integer(word: &str) -> Option<i128> {
     Some(sign * i128::from(size.ok()?))
 }
 
-/// Any number, also `inf`, `nan` and `1.5f`.
+/// Parses any number, including `inf`, `nan` and `1.5f`.
 pub(super) fn parse_float(word: &str) -> Option<f64> {
     let whole = parse_integer(word).filter(|number| *number != 0).map(|number| number as f64);
     whole.or_else(|| word.parse().ok()).or_else(|| word.strip_suffix(['f', 'F'])?.parse().ok())
 }
 
-/// Java's digits, or `inf` or `nan`.
+/// Formats a number as Java does, except that non-finite values are `inf` or `nan`.
 fn float_word<F: LowerExp + Into<f64> + Copy>(number: F) -> String {
     let mut word = String::new();
     java_double(number, &mut word);

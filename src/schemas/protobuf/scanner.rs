@@ -1,11 +1,11 @@
-//! The words, strings and signs of a `.proto` text, between its white space and comments.
+//! The tokenizer for `.proto` text: reads words, strings and punctuation, and skips whitespace and comments.
 
 use super::scalar::parse_integer;
 use super::tree::{WORD_BYTES_MAX, is_word_byte};
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
-/// The steps for a word or a string, with the node of the tree that it becomes.
+/// The cost in steps of a word or string, including the tree node that it becomes.
 const TOKEN_STEPS: usize = 6;
 
 pub(super) struct ProtoScanner<'a> {
@@ -20,7 +20,7 @@ impl<'a> ProtoScanner<'a> {
         Ok(ProtoScanner { text, at: 0, budget })
     }
 
-    /// The first byte of what comes next. A comment that never ends is left, so that nothing accepts its `/`.
+    /// Returns the first byte of the next token. An unterminated comment is not skipped, so parsing fails on its `/`.
     pub fn peek(&mut self) -> Option<u8> {
         loop {
             let rest = &self.text[self.at..];
@@ -36,7 +36,7 @@ impl<'a> ProtoScanner<'a> {
         }
     }
 
-    /// Passes this sign if it comes next.
+    /// Consumes this punctuation character if it comes next.
     pub fn take(&mut self, sign: u8) -> bool {
         let is_next = self.peek() == Some(sign);
         self.at += usize::from(is_next);
@@ -47,7 +47,7 @@ impl<'a> ProtoScanner<'a> {
         if self.take(sign) { Ok(()) } else { Err(self.expected(&format!("'{}'", char::from(sign)))) }
     }
 
-    /// Passes empty statements. False, and past the brace, at the end of a block.
+    /// Skips empty statements. At the end of a block, consumes the closing brace and returns false.
     pub fn has_statement(&mut self) -> bool {
         while self.take(b';') {}
         !self.take(b'}')
@@ -66,7 +66,8 @@ impl<'a> ProtoScanner<'a> {
         Ok(&rest[..length])
     }
 
-    /// The name that begins with `first`. Formatters break long names at their dots.
+    /// Reads the name that begins with `first`. It may span several words, because formatters break long names at their
+    /// dots.
     pub fn name_from(&mut self, first: &str) -> Result<String, SchemaError> {
         let mut name = first.to_owned();
         while name.ends_with('.') || self.peek() == Some(b'.') {
@@ -81,7 +82,7 @@ impl<'a> ProtoScanner<'a> {
         self.name_from(first)
     }
 
-    /// A word that may be a number. The `+` of an exponent is left out, because Java's clients cannot parse it.
+    /// Reads a word that may be a number. The `+` of an exponent is dropped, because Java clients cannot parse it.
     pub fn literal(&mut self) -> Result<String, SchemaError> {
         let mut word = self.word()?.to_owned();
         if word == "-" && self.peek().is_some_and(is_word_byte) {
@@ -104,7 +105,7 @@ impl<'a> ProtoScanner<'a> {
         matches!(self.peek(), Some(b'"' | b'\''))
     }
 
-    /// One or more strings in quotes, joined.
+    /// Reads one or more adjacent quoted strings, and concatenates them.
     pub fn string(&mut self) -> Result<Vec<u8>, SchemaError> {
         if !self.is_at_string() {
             return Err(self.expected("a string"));
@@ -129,7 +130,7 @@ impl<'a> ProtoScanner<'a> {
         String::from_utf8(self.string()?).map_err(|_| self.error("a string is not valid UTF-8"))
     }
 
-    /// Counts a node of the tree that has no word of its own.
+    /// Charges the budget for a tree node that has no word of its own.
     pub fn spend(&mut self) -> Result<(), SchemaError> {
         self.budget.spend(TOKEN_STEPS)
     }
@@ -159,7 +160,7 @@ impl<'a> ProtoScanner<'a> {
     }
 }
 
-/// The bytes that a string with C's escapes stands for.
+/// Decodes a string with C-style escapes into bytes.
 pub(super) fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut value = Vec::with_capacity(rest.len());
     while let Some(&byte) = rest.split_off_first() {
@@ -183,7 +184,7 @@ pub(super) fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
     Some(value)
 }
 
-/// Takes nothing unless the digits are a character, or a pair of surrogates.
+/// Reads the hex digits of a Unicode escape. Consumes nothing unless they form a valid character or a surrogate pair.
 fn code_point(rest: &mut &[u8], count: usize) -> Option<char> {
     let mut after = *rest;
     let mut point = digits(&mut after, 16, count).filter(|_| rest.len() - after.len() == count)?;

@@ -1,9 +1,10 @@
-//! From a tree to the bytes of a `FileDescriptorProto`, for `format=serialized`. The numbers of fields here are those
-//! of `descriptor.proto`.
+//! Converts a syntax tree to a serialized `FileDescriptorProto`, for `format=serialized`. The field numbers here are
+//! those of `descriptor.proto`.
 //!
-//! Clients load it into runtimes that are stricter than the registry, so it mends what they would refuse: imports that
-//! are missing or lead nowhere, two fields with one number or name, an enum of proto3 without 0, two enum values with
-//! one name, `-` in a name. Messages keep their positions: those for groups and maps come last.
+//! Clients load the descriptor into runtimes that are stricter than the registry, so this module fixes what they would
+//! reject: missing or unresolvable imports, duplicate field numbers or names, a proto3 enum without 0, duplicate enum
+//! value names, and `-` in a name. Messages keep their positions, because those generated for groups and maps come
+//! last.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ struct DescriptorWriter<'a> {
     names: &'a ProtoNames,
     budget: &'a mut WorkBudget,
     is_proto3: bool,
-    /// The files whose types have been named.
+    /// The files whose types have been referenced.
     used: BTreeSet<Arc<str>>,
 }
 
@@ -47,7 +48,7 @@ pub(super) fn to_descriptor(
     for service in &file.services {
         body.bytes(6, writer.service(service, scope)?);
     }
-    writer.options(&file.options, (8, "FileOptions"), scope, &mut body)?;
+    writer.options(&file.options, "FileOptions", 8, scope, &mut body)?;
     let mut out = named(FILE_NAME);
     if !scope.is_empty() {
         out.bytes(2, loadable(scope));
@@ -88,7 +89,7 @@ impl DescriptorWriter<'_> {
         Ok(())
     }
 
-    /// Files and messages have these three under different numbers.
+    /// Writes messages, enums and extensions. File and message descriptors store these under different field numbers.
     fn declared(
         &mut self,
         declared: &ProtoDeclarations,
@@ -122,17 +123,17 @@ impl DescriptorWriter<'_> {
         let end_max = Some(if is_set { i32::MAX } else { FIELD_NUMBER_MAX + 1 });
         for (ranges, options) in &message.extension_ranges {
             for mut range in ranges.iter().filter_map(|range| numbers(range, end_max)) {
-                self.options(options, (3, "ExtensionRangeOptions"), scope, &mut range)?;
+                self.options(options, "ExtensionRangeOptions", 3, scope, &mut range)?;
                 out.bytes(5, range);
             }
         }
-        self.options(&message.options, (7, "MessageOptions"), scope, &mut out)?;
+        self.options(&message.options, "MessageOptions", 7, scope, &mut out)?;
         reserved(&message.reserved, 9, end_max, &mut out);
         self.budget.spend(4 + (scope.len() + out.0.len()) / 16)?;
         Ok(out)
     }
 
-    /// The fields, with the oneofs and the messages that they need.
+    /// Writes the fields, with the oneofs and messages that they need.
     fn fields(&mut self, message: &ProtoMessage, scope: &str, out: &mut WireWriter) -> Result<(), SchemaError> {
         let mut numbers = BTreeSet::new();
         let mut names = BTreeSet::new();
@@ -146,7 +147,7 @@ impl DescriptorWriter<'_> {
         oneofs.dedup();
         for oneof in oneofs.iter().map(|at| &message.oneofs[*at]) {
             let mut written = named(&self.unused(oneof.name.clone(), "X", &mut names)?);
-            self.options(&oneof.options, (2, "OneofOptions"), scope, &mut written)?;
+            self.options(&oneof.options, "OneofOptions", 2, scope, &mut written)?;
             out.bytes(8, written);
         }
         let mut oneof_count = oneofs.len() as i64;
@@ -177,7 +178,7 @@ impl DescriptorWriter<'_> {
             let field = ProtoField { label: None, kind, name: name.into(), number, options: Vec::new() };
             out.bytes(2, self.field(&field, scope)?);
         }
-        self.options(&[switched_on("map_entry")], (7, "MessageOptions"), scope, &mut out)?;
+        self.options(&[switched_on("map_entry")], "MessageOptions", 7, scope, &mut out)?;
         Ok(out)
     }
 
@@ -213,7 +214,7 @@ impl DescriptorWriter<'_> {
         if let Some(type_name) = type_name {
             out.bytes(6, type_name);
         }
-        self.options(&field.options, (8, "FieldOptions"), scope, &mut out)?;
+        self.options(&field.options, "FieldOptions", 8, scope, &mut out)?;
         if let Some(ProtoValue::Text(name)) = standard_option(&field.options, "json_name") {
             out.bytes(10, &*String::from_utf8_lossy(name));
         }
@@ -228,7 +229,7 @@ impl DescriptorWriter<'_> {
         self.is_proto3 && field.label == Some(ProtoLabel::Optional)
     }
 
-    /// Nothing if the value does not fit the type.
+    /// The text of a default value; `None` if the value does not match the type.
     fn default_text(&mut self, value: &ProtoValue, holds: &ProtoHeld) -> Result<Option<String>, SchemaError> {
         Ok(match (value, holds) {
             (ProtoValue::Text(text), ProtoHeld::Scalar(ProtoScalar::String)) => String::from_utf8(text.clone()).ok(),
@@ -251,7 +252,8 @@ impl DescriptorWriter<'_> {
         })
     }
 
-    /// The values of all enums of a scope share it: `taken` has the names in it.
+    /// Writes an enum. The values of all enums in a scope share one namespace, and `taken` holds the names already used
+    /// in it.
     fn enumeration(
         &mut self,
         one: &ProtoEnum,
@@ -269,7 +271,7 @@ impl DescriptorWriter<'_> {
         for value in &values {
             let mut written = named(&self.unused(value.name.clone(), &prefix, taken)?);
             written.varint(2, value.number);
-            self.options(&value.options, (3, "EnumValueOptions"), scope, &mut written)?;
+            self.options(&value.options, "EnumValueOptions", 3, scope, &mut written)?;
             out.bytes(2, written);
         }
         let mut options = one.options.clone();
@@ -277,7 +279,7 @@ impl DescriptorWriter<'_> {
         if has_alias && flag(&options, "allow_alias") != Some(true) {
             options.push(switched_on("allow_alias"));
         }
-        self.options(&options, (3, "EnumOptions"), scope, &mut out)?;
+        self.options(&options, "EnumOptions", 3, scope, &mut out)?;
         reserved(&one.reserved, 4, None, &mut out);
         Ok(out)
     }
@@ -292,10 +294,10 @@ impl DescriptorWriter<'_> {
                     written.varint(number + 3, 1);
                 }
             }
-            self.options(&method.options, (4, "MethodOptions"), scope, &mut written)?;
+            self.options(&method.options, "MethodOptions", 4, scope, &mut written)?;
             out.bytes(2, written);
         }
-        self.options(&service.options, (3, "ServiceOptions"), scope, &mut out)?;
+        self.options(&service.options, "ServiceOptions", 3, scope, &mut out)?;
         Ok(out)
     }
 
@@ -309,7 +311,8 @@ impl DescriptorWriter<'_> {
     fn options(
         &mut self,
         options: &[ProtoOption],
-        (number, owner): (i32, &str),
+        owner: &str,
+        number: i32,
         scope: &str,
         out: &mut WireWriter,
     ) -> Result<(), SchemaError> {
@@ -320,7 +323,7 @@ impl DescriptorWriter<'_> {
         Ok(())
     }
 
-    /// Puts `prefix` before the name until it is not taken, and takes it.
+    /// Prepends `prefix` to the name until it is unused, and then reserves it.
     fn unused(&mut self, mut name: String, prefix: &str, taken: &mut BTreeSet<String>) -> Result<String, SchemaError> {
         loop {
             self.budget.spend(4 + name.len() / 8)?;
@@ -332,7 +335,7 @@ impl DescriptorWriter<'_> {
     }
 }
 
-/// Every descriptor begins with its name.
+/// Starts a descriptor. Every descriptor begins with its name.
 fn named(name: &str) -> WireWriter {
     let mut out = WireWriter::default();
     out.bytes(1, loadable(name));
@@ -355,7 +358,7 @@ fn switched_on(name: &str) -> ProtoOption {
     ProtoOption::standard(name, ProtoValue::Word("true".into()))
 }
 
-/// The ranges in field `number`, and the names in the field after it.
+/// Writes the reserved ranges to field `number`, and the reserved names to the next field.
 fn reserved(statements: &[Vec<ProtoRange>], number: i32, end_max: Option<i32>, out: &mut WireWriter) {
     for range in statements.iter().flatten() {
         if let ProtoRange::Name(name) = range {
@@ -366,7 +369,8 @@ fn reserved(statements: &[Vec<ProtoRange>], number: i32, end_max: Option<i32>, o
     }
 }
 
-/// A range of fields, which has an `end_max`, ends past its last number; one of enum values ends at it.
+/// Encodes a range. The end is exclusive for a field range, which has an `end_max`, and inclusive for an enum value
+/// range.
 fn numbers(range: &ProtoRange, end_max: Option<i32>) -> Option<WireWriter> {
     let (first, last) = range.ends()?;
     let mut out = WireWriter::default();

@@ -1,7 +1,7 @@
-//! From the bytes of a record to Protobuf's JSON mapping. As in Confluent's proxy, a field that is not set shows its
-//! default, unless it is a message, in a oneof, or `optional` in proto3. Unknown fields and extensions are left out.
+//! Converts a record's bytes to Protobuf's JSON mapping. As in Confluent's proxy, an unset field shows its default,
+//! unless it is a message, in a oneof, or `optional` in proto3. Unknown fields and extensions are omitted.
 //!
-//! Readable JSON has the field names of the schema and 64-bit integers as numbers, and omits unset proto2 fields.
+//! Readable JSON uses the schema's field names, writes 64-bit integers as numbers, and omits unset proto2 fields.
 
 use std::collections::BTreeMap;
 
@@ -28,10 +28,17 @@ struct ProtoDecoder<'a> {
     is_readable: bool,
 }
 
-/// Appends the JSON of the message with this full name.
+/// What to decode into: JSON of this style, for the message with this full name.
+#[derive(Clone, Copy)]
+pub(super) struct DecodeTarget<'a> {
+    pub style: JsonStyle,
+    pub name: &'a str,
+}
+
+/// Appends the JSON of a message.
 pub(super) fn decode(
     layouts: &RecordLayouts,
-    (style, name): (JsonStyle, &str),
+    DecodeTarget { style, name }: DecodeTarget<'_>,
     payload: &[u8],
     out: &mut String,
     budget: &mut WorkBudget,
@@ -143,7 +150,7 @@ impl ProtoDecoder<'_> {
         Ok(())
     }
 
-    /// Of two entries with one key, the first gives the place and the last the value.
+    /// Writes a map. A duplicate key keeps the position of its first entry and the value of its last.
     fn map(&mut self, key: ProtoScalar, value: &FieldLayout, items: &[WireField<'_>]) -> Result<(), SchemaError> {
         let mut entries = BTreeMap::new();
         for item in items {
@@ -165,7 +172,7 @@ impl ProtoDecoder<'_> {
         Ok(())
     }
 
-    /// The one value that these occurrences make; without any, the default.
+    /// Writes the single value that these occurrences of a field combine to, or the default if there are none.
     fn value(&mut self, field: &FieldLayout, parts: &[WireField<'_>]) -> Result<(), SchemaError> {
         self.budget.spend(2)?;
         let (word, text) = match &field.default {
@@ -229,7 +236,7 @@ impl ProtoDecoder<'_> {
     }
 }
 
-/// Where a field last occurs with the kind that its type has.
+/// The position of a field's last occurrence that has the expected wire type.
 fn position(field: &FieldLayout, wire: &WireMessage<'_>) -> Option<usize> {
     wire.all(field.number).iter().rfind(|one| one.kind == field.wire_kind()).map(|one| one.position)
 }

@@ -1,5 +1,5 @@
-//! A `.proto` file as it was written, less its comments. A descriptor would not do: Confluent prints numbers as they
-//! were spelt, and `reserved` and `extend` as they were grouped.
+//! The syntax tree of a `.proto` file as written, without its comments. A descriptor is not enough, because Confluent
+//! prints numbers in their original notation, and `reserved` and `extend` in their original grouping.
 //!
 //! Invariant: every name is a word ([`is_word`]), so whatever is printed from a tree can be parsed again.
 
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use super::scalar::ProtoScalar;
 use crate::terms::SchemaError;
 
-/// Most messages inside each other: in a file, in the value of an option, or in a record.
+/// The maximum nesting depth of messages in a file, in an option's value, or in a record.
 pub(super) const NESTING_MAX: usize = 100;
-/// The longest name. Every type repeats the names of its package and of the messages around it.
+/// The maximum length of a name. Every type's full name repeats the names of its package and enclosing messages.
 pub(super) const WORD_BYTES_MAX: usize = 1024;
 pub(super) const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
@@ -46,7 +46,7 @@ pub(super) struct ProtoMessage {
     pub name: String,
     pub reserved: Vec<Vec<ProtoRange>>,
     pub options: Vec<ProtoOption>,
-    /// Those outside any oneof.
+    /// The fields outside any oneof.
     pub fields: Vec<ProtoField>,
     pub oneofs: Vec<ProtoOneof>,
     pub extension_ranges: Vec<(Vec<ProtoRange>, Vec<ProtoOption>)>,
@@ -55,16 +55,16 @@ pub(super) struct ProtoMessage {
 
 #[derive(Clone)]
 pub(super) struct ProtoField {
-    /// Only a label that is written.
+    /// The label, only if it is written explicitly.
     pub label: Option<ProtoLabel>,
     pub kind: ProtoFieldType,
     pub name: String,
     pub number: i32,
-    /// `default` and `json_name` are among them.
+    /// The field's options, including `default` and `json_name`.
     pub options: Vec<ProtoOption>,
 }
 
-/// With the numbers of descriptors.
+/// A field label. The discriminants are the label numbers used in descriptors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProtoLabel {
     Optional = 1,
@@ -97,7 +97,7 @@ pub(super) struct ProtoExtend {
 #[derive(Clone)]
 pub(super) enum ProtoRange {
     One(i32),
-    /// Both ends count. `max` is `i32::MAX`.
+    /// An inclusive range. `max` is stored as `i32::MAX`.
     Span(i32, i32),
     Name(String),
 }
@@ -127,7 +127,7 @@ pub(super) struct ProtoService {
 #[derive(Clone)]
 pub(super) struct ProtoMethod {
     pub name: String,
-    /// The request and the response: whether it is a stream, and its type.
+    /// The request and the response, each as a streaming flag and a type name.
     pub ends: [(bool, String); 2],
     pub options: Vec<ProtoOption>,
 }
@@ -148,9 +148,9 @@ pub(super) enum ProtoValue {
     /// A number, a boolean or the name of an enum value.
     Word(String),
     Text(Vec<u8>),
-    /// Each key once. The key of an extension is in square brackets.
+    /// Keys are unique. The key of an extension is in square brackets.
     Message(Vec<(String, ProtoValue)>),
-    /// It holds no list directly.
+    /// A list never directly contains another list.
     List(Vec<ProtoValue>),
 }
 
@@ -180,7 +180,7 @@ impl ProtoMessage {
         self.all_fields().filter_map(|(_, field)| field.group())
     }
 
-    /// The types of key and value, if this is the message that stands for a map in a descriptor.
+    /// The key and value types, if this is the entry message that represents a map in a descriptor.
     pub fn map_entry(&self) -> Option<(ProtoScalar, &str)> {
         let [first, second] = &self.fields[..] else { return None };
         let type_of = |name: &str| match &[first, second].into_iter().find(|field| field.name == name)?.kind {
@@ -228,7 +228,7 @@ impl ProtoValue {
         }
     }
 
-    /// Makes a list of this value and `more`: a key that occurs twice names a repeated field.
+    /// Turns this value into a list and appends `more`, because a key that occurs twice denotes a repeated field.
     pub fn append(&mut self, more: ProtoValue) {
         let into_items = |value| match value {
             ProtoValue::List(items) => items,
@@ -255,7 +255,7 @@ pub(super) fn bracketed(key: &str) -> Option<&str> {
     key.strip_prefix('[')?.strip_suffix(']')
 }
 
-/// Confluent takes `-` and `.` in any name.
+/// True for a byte that may appear in a word. Confluent accepts `-` and `.` in any name.
 pub(super) fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.')
 }
@@ -269,7 +269,7 @@ pub(super) fn joined(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.into() } else { [scope, ".", name].concat() }
 }
 
-/// `foo_bar` as `fooBar`.
+/// Converts `foo_bar` to `fooBar`.
 pub(super) fn camel_case(name: &str) -> String {
     let mut parts = name.split('_');
     let first = parts.next().unwrap_or_default().to_owned();

@@ -6,10 +6,10 @@ use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
 const GROUP_END: u64 = 4;
-/// The steps for the memory of one [`WireField`].
+/// The cost in steps that accounts for the memory of one [`WireField`].
 const FIELD_STEPS: usize = 3;
 
-/// With the numbers of the wire.
+/// A wire type. The discriminants are the numbers used on the wire.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WireKind {
     Varint = 0,
@@ -26,11 +26,11 @@ pub(super) struct WireField<'a> {
     pub kind: WireKind,
     pub bits: u64,
     pub bytes: &'a [u8],
-    /// Its position in the message: of the fields of a oneof, the last one counts.
+    /// The occurrence's position in the message. It is needed because the last field of a oneof wins.
     pub position: usize,
 }
 
-/// The fields of a message, by number; those with one number in the order of the wire.
+/// The fields of a message, sorted by number. Occurrences with the same number stay in wire order.
 #[derive(Default)]
 pub(super) struct WireMessage<'a>(Vec<WireField<'a>>);
 
@@ -43,7 +43,7 @@ impl<'a> WireMessage<'a> {
         Self::merged([bytes], budget)
     }
 
-    /// The message that several occurrences of a field make together.
+    /// Reads several occurrences of a message field, and merges them into one message.
     pub fn merged(parts: impl IntoIterator<Item = &'a [u8]>, budget: &mut WorkBudget) -> Result<Self, SchemaError> {
         let mut fields = Vec::new();
         for mut rest in parts {
@@ -81,7 +81,7 @@ impl<'a> WireMessage<'a> {
         self.parts(number).next_back()
     }
 
-    /// Empty if the field is absent.
+    /// The value of a string field; empty if the field is absent.
     pub fn text(&self, number: i32) -> Result<&'a str, SchemaError> {
         utf8(self.bytes(number).unwrap_or_default())
     }
@@ -96,13 +96,13 @@ impl<'a> WireMessage<'a> {
 }
 
 impl WireWriter {
-    /// A field of any kind of number.
+    /// Writes a field of any numeric wire type.
     pub fn bits(&mut self, number: i32, kind: WireKind, bits: u64) {
         self.tag(number, kind as u64);
         self.bare(kind, bits);
     }
 
-    /// A number without a tag, as in a packed field.
+    /// Writes a number without a tag, as in a packed field.
     pub fn bare(&mut self, kind: WireKind, bits: u64) {
         match kind {
             WireKind::Fixed64 => self.0.extend(bits.to_le_bytes()),
@@ -120,7 +120,7 @@ impl WireWriter {
         self.0.extend(bytes.as_ref());
     }
 
-    /// A field of any kind.
+    /// Writes a field of any wire type.
     pub fn field(&mut self, number: i32, kind: WireKind, bits: u64, bytes: &[u8]) {
         match kind {
             WireKind::Bytes => self.bytes(number, bytes),
@@ -144,7 +144,7 @@ impl AsRef<[u8]> for WireWriter {
     }
 }
 
-/// The values of this kind among the occurrences of a field, also those that are packed.
+/// Collects the values of this wire type from a field's occurrences, including packed ones.
 pub(super) fn unpacked<'a>(
     fields: &[WireField<'a>],
     kind: WireKind,
@@ -169,7 +169,7 @@ pub(super) fn utf8(bytes: &[u8]) -> Result<&str, SchemaError> {
     str::from_utf8(bytes).map_err(|_| SchemaError("a string is not valid UTF-8".into()))
 }
 
-/// The number of a field, and its kind; the end of a group has none.
+/// Reads a field's number and wire type. The wire type is `None` for the end of a group.
 fn read_tag(rest: &mut &[u8]) -> Result<(i32, Option<WireKind>), SchemaError> {
     let tag = decode_varint(rest).ok().filter(|tag| (8..1 << 32).contains(tag)).ok_or_else(broken)?;
     let kind = match tag & 7 {
@@ -198,7 +198,7 @@ fn read_value<'a>(kind: WireKind, rest: &mut &'a [u8]) -> Result<(u64, &'a [u8])
     Ok((bytes.iter().rfold(0, |bits, byte| bits << 8 | u64::from(*byte)), &[]))
 }
 
-/// What lies between the start of a group and its end.
+/// Reads the bytes between a group's start and end tags.
 fn read_group<'a>(rest: &mut &'a [u8], budget: &mut WorkBudget) -> Result<&'a [u8], SchemaError> {
     let whole = *rest;
     let mut open = 1;

@@ -53,7 +53,9 @@ impl DirCare<'_> {
     /// Marks writes or reads as stalled. While writes are stalled, appends are rejected once the queue is full. While
     /// reads are stalled, they fail immediately.
     pub fn set_stalled(self, stalled: PerIo<bool>) {
-        self.0.engine().set_stalled((stalled.writes, stalled.reads));
+        let engine = self.0.engine();
+        engine.set_writes_stalled(stalled.writes);
+        engine.set_reads_stalled(stalled.reads);
     }
 
     /// True if a startup has discarded a damaged write that may have been acknowledged. Blocking.

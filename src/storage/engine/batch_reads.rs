@@ -48,7 +48,8 @@ pub(super) fn scan(
 pub(super) fn fetch(
     store: &Store,
     ids: Range<BatchId>,
-    (at, bytes): (BatchId, u64),
+    at: BatchId,
+    bytes: u64,
     visit: &mut BatchVisitor<'_>,
 ) -> Result<Option<u64>, StorageFailure> {
     let fetch = Some(FetchLimits { at, bytes: bytes.max(1), is_past_floor: false });

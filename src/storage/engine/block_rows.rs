@@ -103,7 +103,7 @@ impl BlockRow {
         let mut blocks = Vec::with_capacity(rest.len() / 12);
         let mut previous = Previous::default();
         while !rest.is_empty() {
-            blocks.push(previous.decode((log_of_id(end), file), &mut rest)?);
+            blocks.push(previous.decode(log_of_id(end), file, &mut rest)?);
         }
         (blocks.last()?.ids.end == end).then_some(BlockRow(blocks))
     }
@@ -124,7 +124,7 @@ impl Previous {
         *self = Previous { end, place_end: block.place.end(), max_timestamp: block.max_timestamp };
     }
 
-    fn decode(&mut self, (log, file): (u32, u32), rest: &mut &[u8]) -> Option<SealedBlock> {
+    fn decode(&mut self, log: u32, file: u32, rest: &mut &[u8]) -> Option<SealedBlock> {
         let start = self.end.checked_add(varint(rest)?)?;
         let flagged_length = varint(rest)?;
         let (hidden, counted, held) = match flagged_length & 1 {
@@ -157,7 +157,7 @@ pub(super) fn visit_block_rows(
     visit: &mut dyn FnMut(BlockRow) -> bool,
 ) -> Result<(), StorageFailure> {
     let keys = keys_ending_in(&(ids.start..end_of_log(ids.end.saturating_sub(1))));
-    visit_decoded(view, (Family::Blocks, keys), BlockRow::decode, |row| row.ids().start < ids.end && visit(row))
+    visit_decoded(view, Family::Blocks, keys, BlockRow::decode, |row| row.ids().start < ids.end && visit(row))
 }
 
 /// Visits the blocks that overlap `ids`, in order, until `visit` returns false.

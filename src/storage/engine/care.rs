@@ -31,11 +31,14 @@ impl Engine {
         (if self.is_full() { Duration::ZERO } else { store.writing.oldest() }, store.files.reading().oldest())
     }
 
-    /// Records whether writes and reads are stalled. While writes are stalled, producers do not wait for the write
-    /// queue. While reads are stalled, no new read starts.
-    pub(crate) fn set_stalled(&self, (writes, reads): (bool, bool)) {
-        self.0.write_queue.set_stalled(writes);
-        self.0.store.files.reading().set_stalled(reads);
+    /// Records whether writes are stalled. While they are, producers do not wait for the write queue.
+    pub(crate) fn set_writes_stalled(&self, is_stalled: bool) {
+        self.0.write_queue.set_stalled(is_stalled);
+    }
+
+    /// Records whether reads are stalled. While they are, no new read starts.
+    pub(crate) fn set_reads_stalled(&self, is_stalled: bool) {
+        self.0.store.files.reading().set_stalled(is_stalled);
     }
 
     /// True if writes are stalled and the write queue exceeds its limit.
@@ -124,16 +127,16 @@ impl Engine {
         self.0.store.rows.damage()
     }
 
-    /// Reads a log's batches below `up_to` from disk, starting with a batch at or before `from`, until `visit` returns
-    /// false.
+    /// Reads a log's batches below `offsets.end` from disk, starting with a batch at or before `offsets.start`, until
+    /// `visit` returns false.
     pub(crate) fn inspect(
         &self,
         log: LogNumber,
-        (from, up_to): (Offset, Offset),
+        offsets: Range<Offset>,
         visit: &mut dyn FnMut(Offset, StoredBatch) -> bool,
     ) -> Result<(), StorageFailure> {
-        let ids = id_in(log, 0)..id_in(log, up_to as u64);
-        let at = id_in(log, from as u64);
+        let ids = id_in(log, 0)..id_in(log, offsets.end as u64);
+        let at = id_in(log, offsets.start as u64);
         Inspector::new(&self.0.store).visit(ids, at, &mut |id, batch| visit(id as Offset, batch))
     }
 
@@ -184,13 +187,13 @@ impl Engine {
         if is_flushed {
             known.extend(store.range_tombstones.lock().rows());
         }
-        salvaging::copy_rows(&*store.rows.view(), (store.files.folder(), to), &known, is_flushed)
+        salvaging::copy_rows(&*store.rows.view(), store.files.folder(), to, &known, is_flushed)
     }
 
     /// Copies the readable rows into a new index at `to`, for the `records` directory of an engine that cannot be
     /// opened.
     pub(crate) fn salvage_stored_rows(records: &Path, to: &Path) -> Result<Vec<KeyGap>, StorageFailure> {
-        salvaging::copy_rows(&DamagedRows::open(&records.join("rows"))?, (records, to), &[], false)
+        salvaging::copy_rows(&DamagedRows::open(&records.join("rows"))?, records, to, &[], false)
     }
 
     /// Restores the rows in `gaps` as far as the data files allow. Returns the ranges, by log and base offset, whose
@@ -199,7 +202,7 @@ impl Engine {
         let ids = |family, tag| gaps.iter().filter_map(|gap| lost_ids(gap, family, tag)).collect::<Vec<_>>();
         let of_blocks = ids(Family::Blocks, Some(blocks::BLOCK_ROW));
         let of_batches = ids(Family::Batches, None);
-        let (write, sealing) = reindexing::restore_rows(&self.0.store, (&of_blocks, &of_batches))?;
+        let (write, sealing) = reindexing::restore_rows(&self.0.store, &of_blocks, &of_batches)?;
         self.write_flushed(write)?;
         *self.0.store.first_sealing.lock() = sealing;
         self.0.figures.lock().is_converting = !sealing.is_converted;

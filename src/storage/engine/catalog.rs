@@ -137,7 +137,7 @@ pub(super) fn visit_files(
 ) -> Result<(), StorageFailure> {
     let keys = (Key::of(&[&[FILE_ROW]]), Key::of(&[&[FILE_ROW + 1]]));
     let decode = |key: &[u8], row: &[u8]| Some((u32::from_be_bytes(key[1..].try_into().ok()?), FileRow::decode(row)?));
-    visit_decoded(view, (Family::Blocks, keys), decode, |(file, row)| {
+    visit_decoded(view, Family::Blocks, keys, decode, |(file, row)| {
         visit(file, row);
         true
     })
@@ -171,7 +171,7 @@ pub(super) fn visit_log_counts(
     view: &dyn RowView,
     visit: &mut dyn FnMut(FileNumber, u64),
 ) -> Result<(), StorageFailure> {
-    visit_numbered(view, (RANGES_ROW, SEALED), &mut |file, row| visit(file, (row.len() / RANGE_BYTES) as u64))
+    visit_numbered(view, RANGES_ROW, SEALED, &mut |file, row| visit(file, (row.len() / RANGE_BYTES) as u64))
 }
 
 /// Marks a value file as unsorted. This row belongs to storage format 4.
@@ -180,12 +180,13 @@ pub(super) fn put_unsorted(file: FileNumber) -> Op {
 }
 
 pub(super) fn visit_unsorted(view: &dyn RowView, visit: &mut dyn FnMut(FileNumber)) -> Result<(), StorageFailure> {
-    visit_numbered(view, (UNSORTED_ROW, 0), &mut |file, _| visit(file))
+    visit_numbered(view, UNSORTED_ROW, 0, &mut |file, _| visit(file))
 }
 
 fn visit_numbered(
     view: &dyn RowView,
-    (tag, first): (u8, FileNumber),
+    tag: u8,
+    first: FileNumber,
     visit: &mut dyn FnMut(FileNumber, &[u8]),
 ) -> Result<(), StorageFailure> {
     view.visit(Family::Blocks, (key(tag, first), Key::of(&[&[tag + 1]])), &mut |key, row| {

@@ -329,7 +329,7 @@ impl Engine {
         visit: &mut dyn FnMut(&[u8], Bytes) -> bool,
     ) -> Result<Option<u64>, StorageFailure> {
         let ids = id_of(from.as_slice())..id_of(to.as_slice());
-        batch_reads::fetch(&self.0.store, ids, (id_of(at.as_slice()), bytes as u64), visit)
+        batch_reads::fetch(&self.0.store, ids, id_of(at.as_slice()), bytes as u64, visit)
     }
 
     /// See [`RangeRead::run`].

@@ -99,7 +99,8 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     let mut bytes = 0;
     visit_decoded(
         view,
-        (Family::Batches, (key_of(ids.start), key_of(ahead.unwrap_or(end)))),
+        Family::Batches,
+        (key_of(ids.start), key_of(ahead.unwrap_or(end))),
         BatchRow::decode,
         |(id, row)| {
             if bytes >= limits.row_bytes || row.bytes() < limits.row_bytes_min {

@@ -141,7 +141,7 @@ pub(super) fn stored_tombstones(
     let decode = |key: &[u8], row: &[u8]| (key.len() == 13 && row.len() == 12).then(|| id_of(row)..id_of(&key[1..]));
     let mut range_tombstones = Vec::new();
     for (tag, end) in [(TOMBSTONE_ROW, end_of_log(ids.end.saturating_sub(1))), (WIDE_TOMBSTONE_ROW, ID_END)] {
-        visit_decoded(view, (Family::Blocks, keys_after(tag, &(ids.start..end))), decode, |tombstone| {
+        visit_decoded(view, Family::Blocks, keys_after(tag, &(ids.start..end)), decode, |tombstone| {
             let overlaps = tombstone.start < ids.end;
             range_tombstones.extend(overlaps.then_some(tombstone));
             overlaps

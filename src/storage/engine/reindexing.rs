@@ -64,7 +64,7 @@ impl FileUse {
             *found.live.entry(row.file()).or_default() += row.live_bytes();
             true
         })?;
-        visit_decoded(view, (Family::Batches, (key_of(0), key_of(ID_END))), BatchRow::decode, |(id, row)| {
+        visit_decoded(view, Family::Batches, (key_of(0), key_of(ID_END)), BatchRow::decode, |(id, row)| {
             within(&(id..id + 1), gaps).into_iter().for_each(|ids| _ = found.covered.add(ids));
             found.unsealed.extend(row.place().map(|place| place.file));
             true
@@ -83,7 +83,8 @@ impl FileUse {
 /// Also returns the progress of sealing.
 pub(super) fn restore_rows(
     store: &Store,
-    (of_blocks, of_batches): (&[Range<BatchId>], &[Range<BatchId>]),
+    of_blocks: &[Range<BatchId>],
+    of_batches: &[Range<BatchId>],
 ) -> Result<(Write, Sealing), StorageFailure> {
     let mut found = FileUse::read(&*store.view()?, &[of_blocks, of_batches].concat())?;
     let mut write = Write::new();

@@ -73,7 +73,8 @@ pub(super) trait RowView {
 /// Visits decoded rows in order, until `visit` returns false. A row that `decode` rejects is an error.
 pub(super) fn visit_decoded<T>(
     view: &dyn RowView,
-    (family, range): (Family, (Key, Key)),
+    family: Family,
+    range: (Key, Key),
     decode: impl Fn(&[u8], &[u8]) -> Option<T>,
     mut visit: impl FnMut(T) -> bool,
 ) -> Result<(), StorageFailure> {

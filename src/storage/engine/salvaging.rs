@@ -23,7 +23,8 @@ const UNFLUSHED_BYTES_MAX: u64 = 1 << 30;
 /// `is_flushed` means that the view contains every commit of the value log.
 pub(super) fn copy_rows(
     view: &dyn RowView,
-    (records, to): (&Path, &Path),
+    records: &Path,
+    to: &Path,
     known: &[Op],
     is_flushed: bool,
 ) -> Result<Vec<KeyGap>, StorageFailure> {

@@ -124,8 +124,8 @@ fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
     let mut from = Some(0);
     while let Some(start) = from.take() {
         let mut count = 0;
-        let rows = (Family::Batches, (key_of(start), key_of(ID_END)));
-        visit_decoded(&*pace.store.view()?, rows, BatchRow::decode, |(id, row)| {
+        let keys = (key_of(start), key_of(ID_END));
+        visit_decoded(&*pace.store.view()?, Family::Batches, keys, BatchRow::decode, |(id, row)| {
             match row.place() {
                 Some(place) if is_missing(place.file) => report(&pace.store, place.file, "the file is missing"),
                 Some(place) if row.frame().is_none() && row.bytes() < ottla_records::HEADER_BYTES as u64 => {

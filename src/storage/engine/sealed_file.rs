@@ -140,7 +140,7 @@ pub(super) fn examine_blocks(
         Err(flaw) => wrong.push(flaw),
         Ok(blocks) => {
             for (block, sum) in blocks {
-                let bytes = read(file, (block.place.at, block.place.length as usize), note_read)?;
+                let bytes = read(file, block.place.at, block.place.length as usize, note_read)?;
                 if crc32c::crc32c(&bytes) != sum || !is_sound(&block, &bytes) {
                     wrong.push((block.place.at, "block checksum mismatch"));
                 }
@@ -156,7 +156,7 @@ pub(super) fn read_table(
     number: FileNumber,
     note_read: &dyn Fn(u64),
 ) -> io::Result<Result<Vec<(SealedBlock, u32)>, SealedFlaw>> {
-    let read = |at: u64, length: usize| read(file, (at, length), note_read);
+    let read = |at: u64, length: usize| read(file, at, length, note_read);
     let length = file.length()?;
     if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
         return Ok(Err((0, "the data file has an invalid header")));
@@ -191,7 +191,7 @@ pub(super) fn read_table(
     Ok(Ok(blocks))
 }
 
-fn read(file: &dyn DiskFile, (at, length): (u64, usize), note_read: &dyn Fn(u64)) -> io::Result<Vec<u8>> {
+fn read(file: &dyn DiskFile, at: u64, length: usize, note_read: &dyn Fn(u64)) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length];
     note_read(length as u64);
     file.read_exact(&mut bytes, at).map(|()| bytes)

@@ -36,7 +36,7 @@ use super::rows::{RowStore, RowView};
 use super::scheduler::IoScheduler;
 use super::tail_reads::TailReads;
 use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOLDER};
-use super::values::{NewGroup, ValueLog};
+use super::values::{NewGroup, ValueLog, ValueLogLocation};
 use super::write::{StorageFailure, Write, io_failed};
 use crate::keys::{self, Family};
 use ottla_base::env::{Env, SupervisedProgress};
@@ -137,7 +137,8 @@ impl Store {
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
         let mut unflushed = 0;
         let mut ranges = 0;
-        let values = ValueLog::open(env, (disk.clone(), &folder.join(VALUES_FOLDER)), options, from, &mut |group| {
+        let location = ValueLogLocation { disk: disk.clone(), folder: &folder.join(VALUES_FOLDER) };
+        let values = ValueLog::open(env, location, options, from, &mut |group| {
             unflushed += group.len() as u64;
             let failed = |failure| io::Error::other(StorageFailure::from(failure).0);
             ranges += apply(&*rows, group).map_err(failed)?;

@@ -176,16 +176,23 @@ impl Active {
     }
 }
 
+/// Where the files of a value log are stored.
+pub(super) struct ValueLogLocation<'a> {
+    pub disk: Arc<dyn Disk>,
+    pub folder: &'a Path,
+}
+
 impl ValueLog {
-    /// Opens the log in `folder` and replays it: passes the row changes of every valid group from `from` on to `apply`,
-    /// in order. A torn end of the last file is truncated. Files before `from` are not touched.
+    /// Opens the log and replays it: passes the row changes of every valid group from `from` on to `apply`, in order.
+    /// A torn end of the last file is truncated. Files before `from` are not touched.
     pub(super) fn open(
         env: &Env,
-        (disk, folder): (Arc<dyn Disk>, &Path),
+        location: ValueLogLocation<'_>,
         options: &EngineOptions,
         from: Option<Position>,
         apply: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<ValueLog> {
+        let ValueLogLocation { disk, folder } = location;
         let numbers = value_format::list(&*disk, folder, VALUES)?;
         let from = from.unwrap_or(Position { file: 0, at: 0 });
         if numbers.last().is_none_or(|last| *last < from.file) && from.file > 0 {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{LogHome, PartitionLog};
+use super::{ChunkTiming, LogHome, PartitionLog};
 use crate::aborted::AbortedTransactions;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
@@ -164,7 +164,7 @@ impl PartitionLog {
                 self.put_cleaned(&mut write);
             }
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));
-            self.put_batch(header, (batch, key.as_ref()), (now_ms, chunk_ms_max), &mut write);
+            self.put_batch(header, batch, key.as_ref(), ChunkTiming { now_ms, chunk_ms_max }, &mut write);
             if !sabotage::on(sabotage::ProducersNotFollowed) {
                 self.note_producer(header, *marker, now_ms, &mut write);
             }
@@ -294,7 +294,7 @@ impl PartitionLog {
         self.home.tail.forget(self.number);
         write.delete_range(Family::Batches, (keys::batch(self.number, to), keys::batches_end(self.number)));
         self.aborted.truncate(to);
-        self.delete_aborted((to, Offset::MAX), &mut write);
+        self.delete_aborted(to..Offset::MAX, &mut write);
         self.put_epochs(&mut write);
         self.put_state(&mut write);
         self.home.engine.submit(write.when_done(done))?;

@@ -80,11 +80,7 @@ pub struct Copied {
 }
 
 impl Copied {
-    fn of(
-        (from, to): (Offset, Offset),
-        batches: Batches,
-        aborted: Vec<AbortedTransaction>,
-    ) -> Result<Copied, ReadFailure> {
+    fn of(from: Offset, to: Offset, batches: Batches, aborted: Vec<AbortedTransaction>) -> Result<Copied, ReadFailure> {
         let parsed = |batch: Bytes| BatchHeader::parse(&batch).map(|header| (header, batch));
         let batches: Result<Vec<_>, _> = batches.into_iter().map(parsed).collect();
         let batches = batches.map_err(|error| {
@@ -136,11 +132,11 @@ impl CopyRead {
             batches.extend(found);
         }
         let mut aborted = Vec::new();
-        visit_aborted(&home.engine, number, (from, to), &mut |transaction| {
+        visit_aborted(&home.engine, number, from..to, &mut |transaction| {
             aborted.push(transaction);
             true
         })?;
-        Copied::of((from, to), batches, aborted)
+        Copied::of(from, to, batches, aborted)
     }
 }
 
@@ -228,7 +224,7 @@ impl PartitionLog {
             }
         }
         let batches = self.read(from, to, REST_BYTES_MAX, true).ok()?;
-        let rest = Copied::of((from, to), batches, self.aborted.ended_since(from)).ok()?;
+        let rest = Copied::of(from, to, batches, self.aborted.ended_since(from)).ok()?;
         let reached = rest.batches.last().map_or(from, |(header, _)| header.next_offset());
         (reached == to).then_some(rest)
     }
@@ -265,9 +261,9 @@ impl PartitionLog {
             let next = header.next_offset();
             let known = (header.max_timestamp != NO_TIMESTAMP).then_some(header.max_timestamp);
             let timestamp = known.unwrap_or_else(|| log.arrival_of(base));
-            let span = (base.min(self.state.log_end), next);
+            let offsets = base.min(self.state.log_end)..next;
             let stored = envelope::store(key.as_ref(), self.state.id, &batch);
-            self.extend_chunk(span, stored.len() as u64, timestamp, chunk_ms_max, &mut write);
+            self.extend_chunk(offsets, stored.len() as u64, timestamp, chunk_ms_max, &mut write);
             self.state.log_end = next;
             self.home.reserve.note(stored.len() as u64);
             if hot {

@@ -5,6 +5,7 @@
 //! epoch with the epoch history. A batch that fails a check is reported as corrupt on every read, and is never
 //! returned. The same applies to an envelope that cannot be decrypted, because it was modified or its key is missing.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,7 +141,7 @@ impl ColdRead {
             return Ok(Some(Vec::new()));
         }
         let mut search = AbortedSearch::new(end);
-        visit_aborted(&self.home.engine, self.number, (self.from, Offset::MAX), &mut |aborted| search.visit(aborted))?;
+        visit_aborted(&self.home.engine, self.number, self.from..Offset::MAX, &mut |aborted| search.visit(aborted))?;
         let state = self.home.engine.value(Family::State, &keys::of_log(RowKind::Log, self.number))?;
         let is_there = |state: LogState| state.log_start <= self.from && state.log_end >= end;
         Ok(state.as_deref().and_then(LogState::decode).is_some_and(is_there).then_some(search.found))
@@ -209,16 +210,16 @@ fn opened(home: &LogHome, id: TopicIdPartition, header: &BatchHeader, stored: By
         .map_err(|error| format!("the batch at offset {} {UNOPENED} {error}", header.base_offset))
 }
 
-/// Visits the aborted transactions of a log whose markers lie in `from..to`, in order, until `visit` returns false.
+/// Visits the aborted transactions of a log whose markers lie in `offsets`, in order, until `visit` returns false.
 pub(crate) fn visit_aborted(
     engine: &Engine,
     number: LogNumber,
-    (from, to): (Offset, Offset),
+    offsets: Range<Offset>,
     visit: &mut dyn FnMut(AbortedTransaction) -> bool,
 ) -> Result<(), ReadFailure> {
     let row = |offset| keys::numbered(RowKind::Aborted, number, offset);
     let mut is_malformed = false;
-    engine.scan(Family::State, (row(from), row(to)), &mut |key, value| {
+    engine.scan(Family::State, (row(offsets.start), row(offsets.end)), &mut |key, value| {
         let aborted = keys::number_of(key).and_then(|marker| AbortedTransaction::decode(marker, &value));
         is_malformed = aborted.is_none();
         aborted.is_some_and(&mut *visit)

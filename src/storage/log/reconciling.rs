@@ -90,7 +90,7 @@ fn mark_missing(log: &PartitionLog, chunk: &Chunk, write: &mut Write) -> Result<
     let mut holes = Vec::<Range<Offset>>::new();
     let mut is_ordered = true;
     let mut sizes = Vec::new();
-    log.home.engine.inspect(log.number, (chunk.base_offset, chunk.next_offset), &mut |base, stored| {
+    log.home.engine.inspect(log.number, chunk.base_offset..chunk.next_offset, &mut |base, stored| {
         let header = match stored {
             StoredBatch::Sound(batch) if base >= chunk.base_offset => BatchHeader::parse(&batch).ok(),
             _ => None,
@@ -154,7 +154,7 @@ fn delete_superseded(
 /// Derives the lost rows of aborted transactions from the batches.
 fn restore_aborted(log: &PartitionLog, loss: &IndexLoss, write: &mut Write) -> Result<(), StorageFailure> {
     let mut producers = Producers::new();
-    log.home.engine.inspect(log.number, (0, log.state.log_end), &mut |_, stored| {
+    log.home.engine.inspect(log.number, 0..log.state.log_end, &mut |_, stored| {
         let StoredBatch::Sound(batch) = stored else { return true };
         let Ok(header) = BatchHeader::parse(&batch) else { return true };
         let marker = header.is_control().then(|| EndMarker::read(&batch).ok().flatten()).flatten();

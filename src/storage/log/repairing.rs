@@ -111,7 +111,7 @@ impl LogSnapshot {
         let mut reached = end;
         let mut bytes_past = 0;
         let mut extent_bytes = 0;
-        self.home.engine.inspect(self.number, (suspect.start.min(end), end), &mut |base, stored| {
+        self.home.engine.inspect(self.number, suspect.start.min(end)..end, &mut |base, stored| {
             let (is_sound, bytes) = self.judge(stored);
             let mut open = found.last_mut().filter(|extent| extent.offsets.end == end);
             if let Some(extent) = open.take_if(|_| is_sound || extent_bytes >= EXTENT_BYTES_MAX) {
@@ -203,7 +203,7 @@ impl LogSnapshot {
         let batches: Vec<(BatchHeader, Bytes)> = batches.iter().map(store).collect::<Result<_, String>>()?;
         let offsets = extent.offsets.clone();
         let mut spent_markers = Vec::new();
-        let visited = visit_aborted(&self.home.engine, self.number, (offsets.start, offsets.end), &mut |aborted| {
+        let visited = visit_aborted(&self.home.engine, self.number, offsets.start..offsets.end, &mut |aborted| {
             let has_marker =
                 batches.iter().any(|(it, _)| it.base_offset == aborted.last_offset && it.records_count > 0);
             spent_markers.extend((!has_marker).then_some(aborted.last_offset));
@@ -229,7 +229,7 @@ impl LogSnapshot {
         }
         for chunk in self.chunks.iter().filter(|chunk| chunk.base_offset < end && chunk.next_offset > start) {
             let mut bytes = bytes_in(chunk.base_offset..chunk.next_offset);
-            self.home.engine.inspect(self.number, (chunk.base_offset, chunk.next_offset), &mut |base, stored| {
+            self.home.engine.inspect(self.number, chunk.base_offset..chunk.next_offset, &mut |base, stored| {
                 if base >= chunk.base_offset && !extent.offsets.contains(&base) {
                     bytes += self.judge(stored).1.unwrap_or(0);
                 }

@@ -216,7 +216,7 @@ impl RewriteRead {
                     run.to = header.base_offset;
                     return Ok(false);
                 }
-                let rewritten = self.rewritten(&stored, (erasures, retired_below), &mut run.removed);
+                let rewritten = self.rewritten(&stored, erasures, retired_below, &mut run.removed);
                 let rewritten = rewritten.map_err(|why| format!("batch at offset {}: {why}", header.base_offset))?;
                 run.bytes_before += stored.len() as u64;
                 run.is_changed |= rewritten.is_some();
@@ -233,7 +233,8 @@ impl RewriteRead {
     fn rewritten(
         &self,
         stored: &Bytes,
-        (erasures, retired_below): (&Erasures, u32),
+        erasures: &Erasures,
+        retired_below: u32,
         removed: &mut RemovedRecords,
     ) -> Result<Option<Bytes>, String> {
         let is_retired = self.cipher.generation_of(stored).is_some_and(|generation| generation < retired_below);

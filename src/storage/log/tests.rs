@@ -54,18 +54,18 @@ impl Rig {
         let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
         let origin = AppendOrigin::Coordinator;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch: 0, chunk_ms_max: EACH_BATCH, origin };
-        let (done, told) = told_of_disk();
+        let (done, outcome) = completion();
         let appended = self.log.append_leader(incoming, self.high_watermark, done).unwrap();
-        told.await.unwrap().unwrap();
+        outcome.await.unwrap().unwrap();
         appended.base_offset
     }
 
     async fn end(&mut self, producer_id: ProducerId, committed: bool) -> Offset {
         let end = EndMarker { committed, coordinator_epoch: 0 };
         let marker = TransactionMarker { producer_id, producer_epoch: 0, end, transaction_version: 0 };
-        let (done, told) = told_of_disk();
+        let (done, outcome) = completion();
         let appended = self.log.append_marker(&marker, (0, 0, EACH_BATCH), self.high_watermark, done).unwrap();
-        told.await.unwrap().unwrap();
+        outcome.await.unwrap().unwrap();
         appended.base_offset
     }
 
@@ -81,11 +81,11 @@ impl Rig {
     }
 }
 
-type Told = tokio::sync::oneshot::Receiver<Result<(), StorageFailure>>;
+type OutcomeReceiver = tokio::sync::oneshot::Receiver<Result<(), StorageFailure>>;
 
-fn told_of_disk() -> (impl FnOnce(Result<(), StorageFailure>) + Send + 'static, Told) {
-    let (tell, told) = tokio::sync::oneshot::channel();
-    (move |fate| drop(tell.send(fate)), told)
+fn completion() -> (impl FnOnce(Result<(), StorageFailure>) + Send + 'static, OutcomeReceiver) {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    (move |outcome| drop(sender.send(outcome)), receiver)
 }
 
 #[tokio::test]
@@ -112,32 +112,32 @@ async fn readers_of_committed_records_are_told_what_was_aborted() {
     let mut rig = Rig::new();
     assert_eq!((rig.data(Some(1)).await, rig.data(Some(2)).await, rig.end(1, false).await), (0, 1, 2));
     assert_eq!((rig.data(Some(1)).await, rig.end(2, false).await, rig.end(1, true).await), (3, 4, 5));
-    let told = |rig: &Rig, from, to| -> Vec<(ProducerId, Offset, Offset)> {
-        let told = match rig.log.read(from, to, 1 << 20, true) {
+    let reported = |rig: &Rig, from, to| -> Vec<(ProducerId, Offset, Offset)> {
+        let reported = match rig.log.read(from, to, 1 << 20, true) {
             Ok(_) => rig.log.aborted(from, to),
             Err(cold) => cold.run_committed().unwrap().1,
         };
-        told.iter().map(|aborted| (aborted.producer_id, aborted.first_offset, aborted.last_offset)).collect()
+        reported.iter().map(|aborted| (aborted.producer_id, aborted.first_offset, aborted.last_offset)).collect()
     };
     for _ in ["in memory", "on disk"] {
-        assert_eq!(told(&rig, 0, 1), [(1, 0, 2)]);
-        assert_eq!(told(&rig, 0, 6), [(1, 0, 2), (2, 1, 4)]);
-        assert_eq!(told(&rig, 3, 4), [(2, 1, 4)]);
-        assert_eq!(told(&rig, 5, 6), []);
+        assert_eq!(reported(&rig, 0, 1), [(1, 0, 2)]);
+        assert_eq!(reported(&rig, 0, 6), [(1, 0, 2), (2, 1, 4)]);
+        assert_eq!(reported(&rig, 3, 4), [(2, 1, 4)]);
+        assert_eq!(reported(&rig, 5, 6), []);
         rig = rig.reopen();
     }
     let cold = rig.log.read(0, 6, 1 << 20, true).unwrap_err();
-    let (done, deleted) = told_of_disk();
+    let (done, deleted) = completion();
     rig.log.delete_before(3, done).unwrap();
     deleted.await.unwrap().unwrap();
     assert_eq!(cold.run_committed().unwrap(), (vec![], vec![]), "its records were deleted meanwhile");
-    assert_eq!(told(&rig, 3, 6), [(2, 1, 4)]);
+    assert_eq!(reported(&rig, 3, 6), [(2, 1, 4)]);
     let mut rows = 0;
     let mut count = |_| {
         rows += 1;
         true
     };
-    visit_aborted(&rig.log.home.engine, 1, (0, Offset::MAX), &mut count).unwrap();
+    visit_aborted(&rig.log.home.engine, 1, 0..Offset::MAX, &mut count).unwrap();
     assert_eq!(rows, 1);
 }
 

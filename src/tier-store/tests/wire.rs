@@ -17,23 +17,23 @@ use ottla_base::env::Env;
 use ottla_base::env::memory::MemoryNetwork;
 
 const S3: &str = "url=s3://b/p credentials=keys access.key.id=id secret.access.key=secret";
-/// The status of an answer that never comes.
+/// The status of a response that never comes.
 const NEVER: u16 = 0;
 const NO_KEY: (u16, &str) = (404, "<Error><Code>NoSuchKey</Code></Error>");
 
 #[derive(Default)]
 struct ScriptedStore {
-    answers: Mutex<Vec<(u16, Bytes)>>,
+    responses: Mutex<Vec<(u16, Bytes)>>,
     requests: Mutex<Vec<Parts>>,
     connections: AtomicUsize,
 }
 
 impl ScriptedStore {
-    /// A bucket with these settings, whose every address leads to a server with these answers.
+    /// A bucket with these settings, whose every address leads to a server with these responses.
     async fn start(words: &str, responses: &[(u16, &str)]) -> (Bucket, Arc<ScriptedStore>) {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("store"));
         let responses = responses.iter().rev().map(|(status, body)| (*status, body.to_string().into())).collect();
-        let store = Arc::new(ScriptedStore { answers: Mutex::new(responses), ..ScriptedStore::default() });
+        let store = Arc::new(ScriptedStore { responses: Mutex::new(responses), ..ScriptedStore::default() });
         let listener = env.net().bind("store", 80).await.unwrap();
         let server = Arc::clone(&store);
         let tasks = env.clone();
@@ -41,7 +41,7 @@ impl ScriptedStore {
             while let Ok((stream, _)) = listener.accept().await {
                 server.connections.fetch_add(1, Ordering::Relaxed);
                 let server = Arc::clone(&server);
-                let service = service_fn(move |request| Arc::clone(&server).answer(request));
+                let service = service_fn(move |request| Arc::clone(&server).respond(request));
                 tasks.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
             }
         });
@@ -49,11 +49,11 @@ impl ScriptedStore {
         (Bucket::open(&env, &config).unwrap().unwrap(), store)
     }
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
         let (head, body) = request.into_parts();
         body.collect().await.unwrap();
         self.requests.lock().push(head);
-        let (status, body) = self.answers.lock().pop().unwrap();
+        let (status, body) = self.responses.lock().pop().unwrap();
         if status == NEVER {
             std::future::pending::<()>().await;
         }

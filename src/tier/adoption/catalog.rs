@@ -17,11 +17,18 @@ use ottla_metadata::{
     ResourceKind, Topic, adopted_access, directory,
 };
 
+/// This cluster's image, and the image of the newer restore point.
+#[derive(Clone, Copy)]
+pub struct CatalogImages<'a> {
+    pub own: &'a ClusterImage,
+    pub newer: &'a ClusterImage,
+}
+
 /// Returns the metadata records, in groups, that bring `own` up to date with `newer`. Topics and settings are adopted
 /// only if the cluster `extends` its logs to those of `newer`. `maintainer` becomes the leader of any partition that
 /// has no active broker. `jobs` are the jobs of `newer`, including archived ones.
 pub fn records(
-    (own, newer): (&ClusterImage, &ClusterImage),
+    CatalogImages { own, newer }: CatalogImages<'_>,
     jobs: &Jobs,
     config: &Config,
     extends: bool,
@@ -51,8 +58,8 @@ pub fn records(
             known => {
                 adopted.insert(topic.id);
                 groups.push(topic_records(
-                    own,
-                    (newer, topic),
+                    CatalogImages { own, newer },
+                    topic,
                     config,
                     known.map(|it| it.partitions.len()),
                     maintainer,
@@ -101,8 +108,8 @@ fn log_access(records: &[MetadataRecord]) {
 
 /// The records that adopt one topic. `known` is the topic's partition count in `own`, if it exists there.
 fn topic_records(
-    own: &ClusterImage,
-    (newer, topic): (&ClusterImage, &Topic),
+    CatalogImages { own, newer }: CatalogImages<'_>,
+    topic: &Topic,
     config: &Config,
     known: Option<usize>,
     maintainer: BrokerId,

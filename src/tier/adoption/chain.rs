@@ -81,7 +81,7 @@ impl FoundRuns {
             let own = known.runs.get(known.runs.partition_point(|run| run.to <= at));
             let next = match own.filter(|own| own.from == at && exists(own.pack)) {
                 Some(own) => Some(*own),
-                None => self.best_at(at, known, (&chain, own), spare.iter().filter(|run| exists(run.pack))),
+                None => self.best_at(at, known, &chain, own, spare.iter().filter(|run| exists(run.pack))),
             };
             let Some(next) = next.or_else(|| Some(self.gap_at(at, known.id, own?))) else { break };
             chain.truncate(chain.partition_point(|run| run.to <= next.from));
@@ -96,7 +96,8 @@ impl FoundRuns {
         &'a self,
         at: Offset,
         known: &KnownRuns<'_>,
-        (chain, own): (&[Run], Option<&Run>),
+        chain: &[Run],
+        own: Option<&Run>,
         spare: impl Iterator<Item = &'a Run>,
     ) -> Option<Run> {
         let last_epoch = chain.iter().rfind(|run| run.pack != MISSING_PACK).map_or(known.epoch_before, |run| run.epoch);

@@ -24,7 +24,7 @@ pub struct ClusterAccess {
     pub acls: Vec<Acl>,
     pub roles: BTreeMap<String, RoleDescription>,
     /// `None` if the broker does not support roles.
-    pub facts: Option<RoleDetails>,
+    pub details: Option<RoleDetails>,
 }
 
 #[derive(Default, Debug)]
@@ -47,11 +47,12 @@ impl ClusterAccess {
     pub async fn read(client: &KafkaClient, principal: Option<&str>) -> Result<ClusterAccess, AccessError> {
         let mut acls = client.describe_acls(&ALL_ACLS).await?;
         acls.sort_unstable();
-        let facts = match client.ask(Destination::Any, &RolesRequest { principal: principal.map(String::from) }).await {
+        let details = match client.ask(Destination::Any, &RolesRequest { principal: principal.map(String::from) }).await
+        {
             Err(error) if error.lacks_facts() => None,
             response => Some(response?),
         };
-        Ok(ClusterAccess { roles: roles_in(&acls, facts.as_ref()), acls, facts })
+        Ok(ClusterAccess { roles: roles_in(&acls, details.as_ref()), acls, details })
     }
 
     pub fn role(&self, name: &str) -> Result<&RoleDescription, AccessError> {
@@ -60,25 +61,25 @@ impl ClusterAccess {
 
     /// Reasons why roles may not have their apparent effect, as sentences without a final period.
     pub fn warnings(&self) -> Vec<String> {
-        let Some(facts) = &self.facts else { return vec![NO_ROLES.into()] };
+        let Some(details) = &self.details else { return vec![NO_ROLES.into()] };
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
         let has_groups = self.roles.values().flat_map(|role| &role.members).any(is_group);
         let dormant = format!(
             "The cluster ignores {} stored by an earlier version of Ottla. Review each role's permissions, then assign \
              the role to its members again",
-            counted(facts.dormant_count, "membership")
+            counted(details.dormant_count, "membership")
         );
         let unread = format!(
             "Roles assigned to identity provider groups have no effect yet: clients have no groups until \
              {GROUPS_CLAIM} is set to the token claim that lists a client's groups"
         );
-        let warnings = [(facts.dormant_count > 0, dormant), (has_groups && !facts.reads_groups, unread)];
+        let warnings = [(details.dormant_count > 0, dormant), (has_groups && !details.reads_groups, unread)];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()
     }
 
     /// The warning to show before creating a role, if new ACLs can revoke other clients' access.
     pub fn closing_warning(&self) -> Option<&'static str> {
-        self.facts.as_ref()?.allows_without_acl.then_some(
+        self.details.as_ref()?.allows_without_acl.then_some(
             "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. Creating this \
              role adds ACLs. Once a resource has an ACL, clients without a matching ACL lose access to it",
         )
@@ -139,7 +140,7 @@ impl ClusterAccess {
     }
 
     fn check_support(&self) -> Result<(), AccessError> {
-        self.facts.as_ref().map(drop).ok_or_else(|| AccessError::Invalid(NO_ROLES.into()))
+        self.details.as_ref().map(drop).ok_or_else(|| AccessError::Invalid(NO_ROLES.into()))
     }
 }
 
@@ -160,15 +161,15 @@ fn role_named_by(principal: &str) -> Option<&str> {
     role_of(principal).or_else(|| principal.strip_prefix(MEMBERS)?.strip_prefix(':'))
 }
 
-fn roles_in(acls: &[Acl], facts: Option<&RoleDetails>) -> BTreeMap<String, RoleDescription> {
-    let dormant: BTreeSet<&(String, String)> = facts.iter().flat_map(|facts| &facts.dormant).collect();
+fn roles_in(acls: &[Acl], details: Option<&RoleDetails>) -> BTreeMap<String, RoleDescription> {
+    let dormant: BTreeSet<&(String, String)> = details.iter().flat_map(|details| &details.dormant).collect();
     let mut roles = BTreeMap::new();
     for acl in acls {
         let Some(name) = role_named_by(&acl.rule.principal) else { continue };
         let new = || RoleDescription { name: name.to_owned(), ..RoleDescription::default() };
         let role = roles.entry(name.to_owned()).or_insert_with(new);
         if let Some(RoleMembership { role: name, member }) = RoleMembership::of_acl(&acl.pattern, &acl.rule) {
-            let counts = facts.is_some() && !dormant.contains(&(name, member.clone()));
+            let counts = details.is_some() && !dormant.contains(&(name, member.clone()));
             if counts { role.members.push(member) } else { role.dormant.push(member) }
         } else if role_of(&acl.rule.principal).is_some() {
             role.acls.push(acl.clone());
@@ -188,9 +189,10 @@ mod tests {
         let right = |principal| allowing(principal, Operation::Describe, &cluster_pattern());
         let mut acls = membership_acls("a", &["User:new".into(), "Group:old".into()]).unwrap();
         acls.extend([right("Role:a"), right("RedpandaRole:a"), right("Members:a"), right("User:a")]);
-        let facts =
+        let details =
             RoleDetails { dormant: vec![("a".into(), "Group:old".into())], dormant_count: 1, ..Default::default() };
-        let access = ClusterAccess { roles: roles_in(&acls, Some(&facts)), acls: acls.clone(), facts: Some(facts) };
+        let access =
+            ClusterAccess { roles: roles_in(&acls, Some(&details)), acls: acls.clone(), details: Some(details) };
         let role = access.role("a").unwrap();
         assert_eq!((role.members.join(" "), role.dormant.join(" ")), ("User:new".into(), "Group:old".into()));
         assert_eq!((access.roles.len(), role.acls.len()), (1, 2));

@@ -70,10 +70,11 @@ impl UserPermissions {
         let Some(access) = access_if_any(client, Some(&principal)).await? else {
             return Ok(UserPermissions { user, ..UserPermissions::default() });
         };
-        let facts = access.facts.unwrap_or_default();
+        let details = access.details.unwrap_or_default();
         let is_own = |acl: &&Acl| acl.rule.principal == principal;
         let applies = |acl: &&Acl| {
-            let is_of_role = role_of(&acl.rule.principal).is_some_and(|role| facts.roles.iter().any(|its| its == role));
+            let is_of_role =
+                role_of(&acl.rule.principal).is_some_and(|role| details.roles.iter().any(|its| its == role));
             is_own(acl) || is_of_role || acl.rule.principal == EVERYBODY
         };
         let makes_member =
@@ -81,8 +82,8 @@ impl UserPermissions {
         let acls = access.acls.iter().filter(applies).cloned().collect();
         let inherited_acls = access.acls.iter().filter(|acl| is_own(acl) || makes_member(acl)).cloned().collect();
         user.own_acls = access.acls.iter().filter(is_own).count();
-        user.roles = facts.roles;
-        Ok(UserPermissions { user, has_authorizer: true, is_super_user: facts.is_super_user, acls, inherited_acls })
+        user.roles = details.roles;
+        Ok(UserPermissions { user, has_authorizer: true, is_super_user: details.is_super_user, acls, inherited_acls })
     }
 }
 

@@ -17,7 +17,7 @@ const QUIET_RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5)
 /// Polling gives up if the cluster does not respond for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
-/// Reports the current plan, or the plan that would result from the requests in `inquiry`.
+/// Reports the current plan, or the plan that would result from the requests in `request`.
 pub async fn report(client: &KafkaClient, request: &BalancingRequest) -> Result<BalancingReport, BalancingError> {
     Ok(client.ask(Destination::Any, request).await?)
 }

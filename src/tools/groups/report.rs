@@ -110,11 +110,11 @@ impl GroupReport {
         let Some(group) = client.describe_any_group(id).await? else { return Ok(None) };
         match client.group_facts(id).await {
             Err(error) if error.lacks_facts() => {}
-            facts => return Ok(facts?.map(|facts| GroupReport::joined(group, facts))),
+            details => return Ok(details?.map(|details| GroupReport::joined(group, details))),
         }
         let offsets = client.offsets_of_group(&group.listing).await?;
-        let facts = plain_facts(&group, &offsets, &log_ends(client, offsets.keys()).await?);
-        Ok(Some(GroupReport { counted_since_ms: None, ..GroupReport::joined(group, facts) }))
+        let details = plain_details(&group, &offsets, &log_ends(client, offsets.keys()).await?);
+        Ok(Some(GroupReport { counted_since_ms: None, ..GroupReport::joined(group, details) }))
     }
 
     /// The topics that the group consumes or has offsets for, sorted.
@@ -132,9 +132,9 @@ impl GroupReport {
         }
     }
 
-    fn joined(group: GroupMembership, facts: GroupDetails) -> GroupReport {
+    fn joined(group: GroupMembership, details: GroupDetails) -> GroupReport {
         let mut partitions = BTreeMap::new();
-        for GroupPartitionLag { topic, partition, committed, end, lag } in facts.partitions {
+        for GroupPartitionLag { topic, partition, committed, end, lag } in details.partitions {
             let name = PartitionName::new(&topic, partition);
             let committed = Some(committed);
             partitions.insert(name, ReportedPartition { topic, partition, committed, end, lag, readers: Vec::new() });
@@ -142,20 +142,20 @@ impl GroupReport {
         for (place, member) in group.members.iter().enumerate() {
             for name in &member.assignment {
                 // A partition that was omitted from the response would appear to have no committed offset.
-                if facts.partitions_left_out == 0 || partitions.contains_key(name) {
+                if details.partitions_left_out == 0 || partitions.contains_key(name) {
                     partitions.entry(name.clone()).or_insert_with(|| uncommitted(name)).readers.push(place);
                 }
             }
         }
         GroupReport {
-            overview: GroupOverview { state: group.state, members: group.members.len(), ..facts.overview },
+            overview: GroupOverview { state: group.state, members: group.members.len(), ..details.overview },
             coordinator: group.listing.coordinator,
             assignor: group.assignor,
             assignments: group.members.into_iter().map(reported).collect(),
             partitions: partitions.into_values().collect(),
-            partitions_left_out: facts.partitions_left_out,
-            rebalances: facts.rebalances,
-            counted_since_ms: Some(facts.counted_since_ms),
+            partitions_left_out: details.partitions_left_out,
+            rebalances: details.rebalances,
+            counted_since_ms: Some(details.counted_since_ms),
             retries: None,
             backlog_keys: BacklogKeys::default(),
         }
@@ -197,7 +197,7 @@ pub async fn overviews_by_admin_api(
     });
     let groups: Vec<_> = requested.buffered(GROUPS_AT_ONCE).try_collect().await?;
     let ends = log_ends(client, groups.iter().flatten().flat_map(|(_, offsets)| offsets.keys())).await?;
-    let overviews = groups.iter().flatten().map(|(group, offsets)| plain_facts(group, offsets, &ends).overview);
+    let overviews = groups.iter().flatten().map(|(group, offsets)| plain_details(group, offsets, &ends).overview);
     Ok(overviews.filter(|overview| topic.is_none() || overview.topic_count > 0).collect())
 }
 
@@ -215,7 +215,11 @@ pub async fn log_ends(
     client.offsets_at(&times, Visible::Everything).await.into_iter().map(|(name, end)| Ok((name, end?))).collect()
 }
 
-fn plain_facts(group: &GroupMembership, offsets: &KeptOffsets, ends: &BTreeMap<PartitionName, Offset>) -> GroupDetails {
+fn plain_details(
+    group: &GroupMembership,
+    offsets: &KeptOffsets,
+    ends: &BTreeMap<PartitionName, Offset>,
+) -> GroupDetails {
     let partitions = offsets.iter().map(|(name, kept)| {
         let committed = kept.offset;
         let end = ends.get(name).copied();
@@ -291,8 +295,8 @@ pub(super) mod tests {
         let kept = |offset| KeptOffset { offset, leader_epoch: None, share_lag: None };
         let ends = (0..).zip(offsets).filter_map(|(index, (_, end))| Some((name(index), (*end)?))).collect();
         let offsets = (0..).zip(offsets).map(|(index, (offset, _))| (name(index), kept(*offset))).collect();
-        let facts = plain_facts(&group, &offsets, &ends);
-        GroupReport::joined(group, facts)
+        let details = plain_details(&group, &offsets, &ends);
+        GroupReport::joined(group, details)
     }
 
     #[test]

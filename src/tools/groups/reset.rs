@@ -4,6 +4,7 @@
 //! applied only to a group that has no members and whose offsets have not changed since it was made.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde::Serialize;
 
@@ -102,7 +103,7 @@ pub async fn plan_reset(
     let planned = names.iter().map(|name| {
         let from = idle.offsets.get(name).copied();
         let found = found.get(name).copied();
-        planned(name, target, from, found, (starts[name], ends[name]))
+        planned(name, target, from, found, starts[name]..ends[name])
     });
     Ok(ResetPlan { group: group.to_owned(), family: idle.family, partitions: planned.collect::<Result<_, _>>()? })
 }
@@ -192,7 +193,7 @@ fn planned(
     target: &ResetTarget,
     from: Option<Offset>,
     found: Option<Offset>,
-    (start, end): (Offset, Offset),
+    Range { start, end }: Range<Offset>,
 ) -> Result<PlannedReset, GroupChangeError> {
     let wanted = match target {
         ResetTarget::Earliest => start,
@@ -253,7 +254,7 @@ mod tests {
 
     /// In a partition from 10 to 20.
     fn plan(target: ResetTarget, from: Option<Offset>, found: Option<Offset>) -> Option<PlannedReset> {
-        planned(&PartitionName::new("t", 0), &target, from, found, (10, 20)).ok()
+        planned(&PartitionName::new("t", 0), &target, from, found, 10..20).ok()
     }
 
     #[test]

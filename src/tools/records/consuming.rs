@@ -97,7 +97,7 @@ impl Consumption {
         let mut ranges = plan.stored_ranges(client).await?;
         let mut passes = LatestPasses::new(KEYS_MAX);
         while !passes.is_done() && !self.has_enough() {
-            let pass = Box::pin(passes.next(client, (plan, &mut ranges), warn));
+            let pass = Box::pin(passes.next(client, plan, &mut ranges, warn));
             let (Some(positions), Some(printer)) = (self.stop.unless_made(pass).await, &mut self.printer) else {
                 return Ok(ConsumeEnd::Stopped);
             };

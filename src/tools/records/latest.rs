@@ -74,7 +74,8 @@ impl LatestPasses {
     pub async fn next(
         &mut self,
         client: &KafkaClient,
-        (plan, ranges): (&RangePlan, &mut StoredRanges),
+        plan: &RangePlan,
+        ranges: &mut StoredRanges,
         warn: fn(&str),
     ) -> Result<Vec<(PartitionIndex, Offset)>, String> {
         let has_warned = self.key_schemas.len() > 1;

@@ -62,9 +62,11 @@ impl KeyLookup {
             searches_all || !key.json.0.is_empty() || Partitioner::ALL.iter().any(chooses)
         };
         let (mut searched, others): (Vec<_>, Vec<_>) = (0..partition_count).partition(is_likely);
-        let mut newest = search(client, (topic, &searched), key, None, warn).await?;
+        let mut plan = RangePlan::stored(topic, &searched, Visible::Committed);
+        let mut newest = search(client, &plan, key, None, warn).await?;
         if newest.is_none_or(|record| record.is_tombstone) && !others.is_empty() {
-            newest = search(client, (topic, &others), key, newest, warn).await?;
+            plan = RangePlan::stored(topic, &others, Visible::Committed);
+            newest = search(client, &plan, key, newest, warn).await?;
             searched = (0..partition_count).collect();
         }
         RangePlan::stored(topic, &searched, Visible::Committed).warn_of_hidden(client, warn).await?;
@@ -141,15 +143,14 @@ fn canonical(text: &str) -> Option<String> {
     Some(format!("{value:?}"))
 }
 
-/// Returns the newest of `known` and the last match in each of the partitions.
+/// Returns the newest of `known` and the last match in each partition of `plan`.
 async fn search(
     client: &KafkaClient,
-    (topic, partitions): (&str, &[PartitionIndex]),
+    plan: &RangePlan,
     key: &KeyForms,
     known: Option<NewestRecord>,
     warn: fn(&str),
 ) -> Result<Option<NewestRecord>, String> {
-    let plan = RangePlan::stored(topic, partitions, Visible::Committed);
     let last_matches = async |ranges: &StoredRanges| {
         let mut last = BTreeMap::new();
         let keep = |_: &PartitionName, record: &ShownRecord<'_>| {

@@ -33,7 +33,8 @@ pub struct Letter {
 /// Reads the first dead-letter records in an offset range, and returns them with the offset for the next read.
 pub async fn read_letters(
     client: &KafkaClient,
-    (topic, partition): (&str, PartitionIndex),
+    topic: &str,
+    partition: PartitionIndex,
     Range { start, end }: Range<Offset>,
 ) -> Result<(Vec<Letter>, Offset), ClientError> {
     let Some(fetched) = client.fetch(topic, partition, start, Visible::Committed).await? else {

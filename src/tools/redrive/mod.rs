@@ -33,7 +33,7 @@ use self::originals::OriginalRecords;
 pub use self::plan::{Filter, RedrivePlan, RedriveProgress, RedriveScope};
 pub use self::report::{LetterCounts, RedriveReport};
 pub use self::survey::{CauseCount, LetterSurvey, survey};
-use self::trust::{OriginUse, TrustedOrigins, suspicion_group};
+use self::trust::{OriginAccess, OriginUse, TrustedOrigins, suspicion_group};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -182,7 +182,7 @@ impl RedriveRun<'_> {
         };
         self.trusted.suspect_before.insert(partition, [if noted == Offset::MAX { 0 } else { noted }, 0]);
         while at < offsets.end && !self.is_full() {
-            let (letters, next) = read_letters(&self.client, (topic, partition), at..offsets.end).await?;
+            let (letters, next) = read_letters(&self.client, topic, partition, at..offsets.end).await?;
             if next == at {
                 break;
             }
@@ -190,7 +190,7 @@ impl RedriveRun<'_> {
             while at < next && !self.is_full() {
                 let (slice, later) = rest.split_at(rest.len().min(self.slice_max()));
                 let end = later.first().map_or(next, |letter| letter.offset);
-                self.slice(partition, &mut memory, (slice, at..end)).await?;
+                self.slice(partition, &mut memory, slice, at..end).await?;
                 let [_, offset] = self.trusted.suspect_before[&partition];
                 if offset > noted.max(0) && !self.plan.is_dry_run {
                     let offsets = [CommittedOffset { partition, offset, metadata: String::new() }];
@@ -234,7 +234,8 @@ impl RedriveRun<'_> {
         &mut self,
         partition: PartitionIndex,
         memory: &mut SentMemory,
-        (letters, offsets): (&[Letter], std::ops::Range<Offset>),
+        letters: &[Letter],
+        offsets: std::ops::Range<Offset>,
     ) -> Result<(), String> {
         let plan = self.plan;
         let mut left = BTreeSet::new();
@@ -243,7 +244,7 @@ impl RedriveRun<'_> {
             let origin = LetterOrigin::read(&letter.headers);
             let picked = match plan.filter.picks(&origin) {
                 _ if !self.scope.has(&origin) => None,
-                Ok(true) => self.pack((partition, letter), &origin).await?,
+                Ok(true) => self.pack(partition, letter, &origin).await?,
                 Ok(false) => None,
                 Err(why) => Some(Err(why)),
             };
@@ -319,7 +320,8 @@ impl RedriveRun<'_> {
     /// sent.
     async fn pack(
         &mut self,
-        (lies_in, letter): (PartitionIndex, &Letter),
+        lies_in: PartitionIndex,
+        letter: &Letter,
         origin: &LetterOrigin,
     ) -> Result<Option<Result<(RedriveTarget, Parcel), String>>, String> {
         let plan = self.plan;
@@ -337,9 +339,8 @@ impl RedriveRun<'_> {
             Some(_) => (is_copied && *to != origin.topic).then_some(OriginUse::Source),
         };
         let mut original = None;
-        if let Some(usage) = usage
-            && let Some(objection) =
-                self.trusted.objection(&self.client, plan, (&origin.topic, usage), (lies_in, letter.offset)).await?
+        if let Some(access) = usage.map(|usage| OriginAccess { topic: &origin.topic, usage })
+            && let Some(objection) = self.trusted.objection(&self.client, plan, access, lies_in, letter.offset).await?
         {
             if objection.allows_copies {
                 original = self.originals.copied_by(&self.client, letter, origin).await;

@@ -63,7 +63,7 @@ pub async fn survey(
         let mut at = memory.start().min(end).max(first);
         survey.sent_before += at.abs_diff(first);
         while at < end && client.env().now() < deadline {
-            let (mut letters, next) = read_letters(client, (topic, partition), at..end).await?;
+            let (mut letters, next) = read_letters(client, topic, partition, at..end).await?;
             if next == at {
                 break;
             }

@@ -28,6 +28,13 @@ pub(super) enum OriginUse {
     Source,
 }
 
+/// The topic named in a header, and how a run uses it.
+#[derive(Clone, Copy)]
+pub(super) struct OriginAccess<'a> {
+    pub topic: &'a str,
+    pub usage: OriginUse,
+}
+
 /// Why a topic must not be used.
 #[derive(Clone)]
 pub(super) struct OriginObjection {
@@ -52,15 +59,17 @@ pub(super) struct TrustedOrigins {
 }
 
 impl TrustedOrigins {
-    /// Why the dead-letter record at this position must not use `topic` in this way, if there is a reason.
+    /// Why the dead-letter record at this position must not be given this `access`, if there is a reason.
     pub async fn objection(
         &mut self,
         client: &KafkaClient,
         plan: &RedrivePlan,
-        (topic, usage): (&str, OriginUse),
-        (partition, offset): (PartitionIndex, Offset),
+        access: OriginAccess<'_>,
+        partition: PartitionIndex,
+        offset: Offset,
     ) -> Result<Option<OriginObjection>, String> {
-        let objection = self.of_todays_writers(client, plan, (topic, usage)).await?;
+        let OriginAccess { topic, usage } = access;
+        let objection = self.of_todays_writers(client, plan, access).await?;
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
         let why = "during an earlier redrive, a user without access to the original topic could write to the \
@@ -72,8 +81,9 @@ impl TrustedOrigins {
         &mut self,
         client: &KafkaClient,
         plan: &RedrivePlan,
-        (topic, usage): (&str, OriginUse),
+        access: OriginAccess<'_>,
     ) -> Result<Option<OriginObjection>, String> {
+        let OriginAccess { topic, usage } = access;
         let settings = match &self.settings {
             Some(settings) => settings,
             None => self.settings.insert(broker_settings(client).await?),
@@ -96,7 +106,7 @@ impl TrustedOrigins {
             None => Box::pin(entrances(client, &plan.topic)).await,
         };
         let reason = match found {
-            Ok(found) => Box::pin(untrusted(client, self.entrances.insert(found), (topic, usage), is_open)).await?,
+            Ok(found) => Box::pin(untrusted(client, self.entrances.insert(found), access, is_open)).await?,
             Err(error) if error.code() == ErrorCode::SecurityDisabled => None,
             // Without Describe on the cluster, the operator is not an administrator, and can write only where
             // permitted.
@@ -128,7 +138,7 @@ async fn entrances(client: &KafkaClient, topic: &str) -> Result<Vec<(String, Vec
 async fn untrusted(
     client: &KafkaClient,
     entrances: &[(String, Vec<AclRule>)],
-    (topic, usage): (&str, OriginUse),
+    OriginAccess { topic, usage }: OriginAccess<'_>,
     is_open: bool,
 ) -> Result<Option<String>, ClientError> {
     let of_origin = rules_of(client, topic).await?;

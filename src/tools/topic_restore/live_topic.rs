@@ -23,6 +23,13 @@ pub(super) struct TopicShape {
     pub replication_factor: usize,
 }
 
+/// The size of a topic that is yet to be created.
+#[derive(Clone, Copy)]
+pub(super) struct PlannedShape {
+    pub partitions: usize,
+    pub replication_factor: usize,
+}
+
 impl LiveTopic<'_> {
     /// The topic, if it exists.
     pub(super) async fn describe(&self) -> Result<Option<TopicShape>, ClientError> {
@@ -36,7 +43,7 @@ impl LiveTopic<'_> {
     /// The request that creates the topic. It gets no more replicas than the cluster has brokers.
     pub(super) async fn plan(
         &self,
-        (partitions, replication_factor): (usize, usize),
+        PlannedShape { partitions, replication_factor }: PlannedShape,
         settings: &BTreeMap<String, String>,
     ) -> Result<TopicPlan, ClientError> {
         let brokers = self.client.metadata(Some(&[])).await?.brokers.len();

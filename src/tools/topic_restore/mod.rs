@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 
 use self::batches::RestoredBatches;
-use self::live_topic::{LiveTopic, TopicShape};
+use self::live_topic::{LiveTopic, PlannedShape, TopicShape};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{KafkaClient, RetryPolicy};
@@ -134,7 +134,8 @@ impl<'a> TopicRestore<'a> {
             Some(shape) => shape,
             None => {
                 Box::pin(self.check_new_topic()).await?;
-                let plan = self.live.plan((wanted, replicas), &backup.settings).await?;
+                let planned = PlannedShape { partitions: wanted, replication_factor: replicas };
+                let plan = self.live.plan(planned, &backup.settings).await?;
                 self.live.create(&plan).await?
             }
         };
@@ -161,7 +162,8 @@ impl<'a> TopicRestore<'a> {
         let client = &self.live.client;
         if backup.logs.iter().any(|copy| copy.offsets.end > 0) {
             delay_checks::check_no_delivery_to(client, self.live.name).await?;
-            let plan = self.live.plan((backup.logs.len(), backup.replication_factor), &self.filling_settings()).await?;
+            let planned = PlannedShape { partitions: backup.logs.len(), replication_factor: backup.replication_factor };
+            let plan = self.live.plan(planned, &self.filling_settings()).await?;
             policy_checks::check_filling(client, &plan).await?;
         }
         if backup.logs.iter().any(|copy| copy.offsets.start > 0) {

@@ -30,7 +30,7 @@ pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
         planned => {
             let report = planned?;
             let effect = "The controller spreads replicas and leaders evenly across brokers.";
-            let request = request_card(&visit, &report, ("run", "factor"), effect);
+            let request = request_card(&visit, &report, BalancingAction { work: "run", parameter: "factor" }, effect);
             page.body(html! { div.columns { (request) (card("Replicas", choice)) } (whole_plan(&visit, &report)) })
                 .show()
         }
@@ -57,7 +57,8 @@ pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
     Leavers::to_drain(&[id], &report)?;
     let effect = "All leaders and replicas move off the broker. It receives no new replicas until the drain is \
                   cancelled.";
-    let body = html! { (request_card(&visit, &report, ("drain", "broker"), effect)) (whole_plan(&visit, &report)) };
+    let drain = BalancingAction { work: "drain", parameter: "broker" };
+    let body = html! { (request_card(&visit, &report, drain, effect)) (whole_plan(&visit, &report)) };
     ConsolePage::new(MenuEntry::BALANCING, format!("Drain broker {id}")).body(body).show()
 }
 
@@ -73,9 +74,16 @@ pub(super) async fn cancel_drain(visit: Visit) -> PageOutcome {
     done(&visit, format!("Broker {id} is no longer draining. Completed reassignments are not reverted"))
 }
 
-/// A card with the button that starts `work`, which is `run` or `drain`. It submits the `parameter` of the displayed
-/// plan.
-fn request_card(visit: &Visit, report: &BalancingReport, (work, parameter): (&str, &str), effect: &str) -> Markup {
+/// What a button starts: `work` is `run` or `drain`, and `parameter` names the input of the displayed plan.
+#[derive(Clone, Copy)]
+struct BalancingAction {
+    work: &'static str,
+    parameter: &'static str,
+}
+
+/// A card with the button that starts `action`.
+fn request_card(visit: &Visit, report: &BalancingReport, action: BalancingAction, effect: &str) -> Markup {
+    let BalancingAction { work, parameter } = action;
     let body = html! {
         p { (effect) " " (words::work_left(report)) "." }
         @if may_request(visit) {

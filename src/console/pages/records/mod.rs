@@ -44,7 +44,7 @@ pub(super) fn routes() -> PageRoutes {
         GET "/topics/{topic}/records" => browse::show,
         GET "/topics/{topic}/records/live" => live::show,
         GET "/topics/{topic}/records/download" => download::lines,
-        GET "/topics/{topic}/records/new" => produce::ask,
+        GET "/topics/{topic}/records/new" => produce::show_form,
         POST "/topics/{topic}/records/new" => produce::send,
         GET "/topics/{topic}/records/proto" => protobuf::show_upload,
         POST "/topics/{topic}/records/proto" => protobuf::upload,

@@ -35,7 +35,7 @@ struct ProducedRecords {
     note: String,
 }
 
-pub(super) async fn ask(visit: Visit) -> PageOutcome {
+pub(super) async fn show_form(visit: Visit) -> PageOutcome {
     let count = partition_count(&visit.client(), &visit.parameters[0]).await?;
     demand_write(&visit)?;
     let copy = RecordDraft::of_copy(&visit).await?;
@@ -194,7 +194,7 @@ async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Resul
             _ => parsed.message_named(&message)?,
         };
         let mut bytes = SchemaRef::Id(schema.id).prefix(schema.schema_type, &indexes);
-        let mut encode = |value: Json| worker.encode_readable(&schema, (&value, &indexes), &mut bytes);
+        let mut encode = |value: Json| worker.encode_readable(&schema, &value, &indexes, &mut bytes);
         let outcome = Json::parse(&text).and_then(&mut encode);
         outcome.or_else(|why| parsed.unquoted_string(&text).and_then(|string| encode(string).ok()).ok_or(why))?;
         Ok(bytes)

@@ -60,9 +60,9 @@ impl ConsumerUpdate<'_> {
             self.check_instance(member_id, instance)?;
         }
         let owned = embedded::with_ids(self.context.image, &subscription.owned);
-        let facts = facts(request, subscription, self.group.members.get(member_id));
+        let metadata = member_metadata(request, subscription, self.group.members.get(member_id));
         let is_new = !self.group.members.contains_key(member_id);
-        let has_new_subscription = self.describe_member(member_id, facts);
+        let has_new_subscription = self.describe_member(member_id, metadata);
         if is_new || has_new_subscription {
             let cause = if is_new { RebalanceCause::Joined } else { RebalanceCause::SubscriptionChanged };
             self.note(cause, member_id, None);
@@ -161,7 +161,7 @@ impl ConsumerUpdate<'_> {
     /// was told to.
     fn await_rejoin(&mut self, member_id: &MemberId) {
         let Some(member) = self.group.members.get(member_id) else { return };
-        let deadline = after(self.context.now, member.facts.rebalance_timeout_ms);
+        let deadline = after(self.context.now, member.metadata.rebalance_timeout_ms);
         if self.group.own.soft.rejoining.insert(member_id.clone()).is_none() {
             self.has_changed = true;
             self.timers.push(TimerChange::Set(GroupTimer::Rejoin(self.id.clone(), member_id.clone()), deadline));
@@ -176,7 +176,7 @@ impl ConsumerUpdate<'_> {
                 Ok(member_id) => {
                     let member = self.group.members.get(&leaving.member_id);
                     let member = member.filter(|member| member.classic().is_some());
-                    let is_own = member.is_some_and(|member| member.facts.client_id == request.client_id);
+                    let is_own = member.is_some_and(|member| member.metadata.client_id == request.client_id);
                     let reason = leaving.reason.as_ref();
                     self.note(RebalanceCause::of_leave(leaving.reason.as_deref(), is_own), &member_id, reason);
                     gone.push(member_id);
@@ -206,7 +206,7 @@ impl ConsumerUpdate<'_> {
 }
 
 /// Builds a member's metadata from its JoinGroup request.
-fn facts(
+fn member_metadata(
     request: &JoinGroup,
     subscription: ConsumerSubscription,
     before: Option<&ConsumerMember>,
@@ -223,7 +223,7 @@ fn facts(
         topics,
         regex: None,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
-        assignor: before.and_then(|member| member.facts.assignor.clone()),
+        assignor: before.and_then(|member| member.metadata.assignor.clone()),
         classic: NullableStruct(Some(classic)),
     }
 }

@@ -64,7 +64,7 @@ impl<'a> ConsumerUpdate<'a> {
         let mut members = Vec::with_capacity(classic.members.len());
         for (member_id, member) in classic.members.iter() {
             match upgraded_member(context, member) {
-                Ok((facts, owned)) => members.push((member_id, facts, owned)),
+                Ok((metadata, owned)) => members.push((member_id, metadata, owned)),
                 Err(why) => return refuse(why),
             }
         }
@@ -74,8 +74,8 @@ impl<'a> ConsumerUpdate<'a> {
 
     fn adopt_members(&mut self, classic: &ClassicGroup, members: Vec<(&MemberId, ConsumerMemberValue, PartitionSet)>) {
         let epoch = classic.generation;
-        for (member_id, facts, _) in &members {
-            self.write(GroupRecord::ConsumerMember(self.key(member_id), Some(facts.clone())));
+        for (member_id, metadata, _) in &members {
+            self.write(GroupRecord::ConsumerMember(self.key(member_id), Some(metadata.clone())));
         }
         let metadata_hash = hash_topics(&self.group.subscribed_topics(), self.context.image);
         self.write(GroupRecord::ConsumerGroup(self.id.clone(), Some(ConsumerGroupValue { epoch, metadata_hash })));
@@ -99,7 +99,7 @@ impl<'a> ConsumerUpdate<'a> {
     fn end_classic_rebalance(&mut self, classic: &ClassicGroup) {
         for (_, member) in classic.members.iter() {
             for parked in [member.joining, member.syncing].into_iter().flatten() {
-                self.answers.push((parked, Err(ErrorCode::RebalanceInProgress)));
+                self.responses.push((parked, Err(ErrorCode::RebalanceInProgress)));
             }
         }
         let join = GroupTimer::Join(self.id.clone());
@@ -160,15 +160,15 @@ impl<'a> ConsumerUpdate<'a> {
                 .and_then(|chosen| ConsumerSubscription::decode_from_client(&chosen.metadata).ok())
                 .map_or(0, |(version, _)| version);
             let target: AssignedPartitions = self.group.target(member_id).iter().map(|at| (*at, 0)).collect();
-            if let Some(instance) = &member.facts.instance_id {
+            if let Some(instance) = &member.metadata.instance_id {
                 group.instances.insert(instance.clone(), member_id.clone());
             }
             let member = ClassicMember {
-                instance_id: member.facts.instance_id.clone(),
-                client_id: member.facts.client_id.clone(),
-                client_host: member.facts.client_host.clone(),
+                instance_id: member.metadata.instance_id.clone(),
+                client_id: member.metadata.client_id.clone(),
+                client_host: member.metadata.client_host.clone(),
                 session_timeout_ms: classic.session_timeout_ms,
-                rebalance_timeout_ms: member.facts.rebalance_timeout_ms,
+                rebalance_timeout_ms: member.metadata.rebalance_timeout_ms,
                 protocols,
                 assignment: embedded::assignment(self.context.image, &target, version),
                 joining: None,
@@ -205,7 +205,7 @@ fn upgraded_member(
     topics.sort_unstable();
     topics.dedup();
     let classic = classic_metadata(member.session_timeout_ms, &member.protocols);
-    let facts = ConsumerMemberValue {
+    let metadata = ConsumerMemberValue {
         instance_id: member.instance_id.clone(),
         rack_id: subscription.rack_id,
         client_id: member.client_id.clone(),
@@ -216,5 +216,5 @@ fn upgraded_member(
         assignor: None,
         classic: NullableStruct(Some(classic)),
     };
-    Ok((facts, with_ids(context.image, &assignment.partitions)))
+    Ok((metadata, with_ids(context.image, &assignment.partitions)))
 }

@@ -14,7 +14,7 @@ impl ConsumerGroup {
             let held: PartitionSet = member.progress.held().copied().collect();
             ConsumerMemberDescription {
                 member_id: member_id.clone(),
-                facts: member.facts.clone(),
+                facts: member.metadata.clone(),
                 epoch: member.progress.epoch,
                 assigned: by_topic(&held),
                 target: by_topic(self.target(member_id).iter()),

@@ -78,27 +78,28 @@ impl ConsumerGroupHeartbeat {
     }
 
     /// Merges the member metadata in this request with the previously stored metadata.
-    fn facts(&self, before: Option<&ConsumerMember>) -> ConsumerMemberValue {
-        let before = before.map(|member| &member.facts);
-        let kept = |field: fn(&ConsumerMemberValue) -> &Option<Arc<str>>| before.and_then(|facts| field(facts).clone());
+    fn member_metadata(&self, before: Option<&ConsumerMember>) -> ConsumerMemberValue {
+        let before = before.map(|member| &member.metadata);
+        let kept =
+            |field: fn(&ConsumerMemberValue) -> &Option<Arc<str>>| before.and_then(|metadata| field(metadata).clone());
         let mut topics = match &self.topics {
             Some(topics) => topics.clone(),
-            None => before.map_or_else(Vec::new, |facts| facts.topics.clone()),
+            None => before.map_or_else(Vec::new, |metadata| metadata.topics.clone()),
         };
         topics.sort_unstable();
         topics.dedup();
-        let regex = self.regex.clone().or_else(|| kept(|facts| &facts.regex));
+        let regex = self.regex.clone().or_else(|| kept(|metadata| &metadata.regex));
         ConsumerMemberValue {
-            instance_id: self.instance_id.clone().or_else(|| kept(|facts| &facts.instance_id)),
-            rack_id: self.rack_id.clone().or_else(|| kept(|facts| &facts.rack_id)),
+            instance_id: self.instance_id.clone().or_else(|| kept(|metadata| &metadata.instance_id)),
+            rack_id: self.rack_id.clone().or_else(|| kept(|metadata| &metadata.rack_id)),
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             topics,
             regex: regex.filter(|regex| !regex.is_empty()),
             rebalance_timeout_ms: self
                 .rebalance_timeout_ms
-                .unwrap_or_else(|| before.map_or(-1, |facts| facts.rebalance_timeout_ms)),
-            assignor: self.assignor.clone().or_else(|| kept(|facts| &facts.assignor)),
+                .unwrap_or_else(|| before.map_or(-1, |metadata| metadata.rebalance_timeout_ms)),
+            assignor: self.assignor.clone().or_else(|| kept(|metadata| &metadata.assignor)),
             classic: NullableStruct(None),
         }
     }
@@ -125,7 +126,7 @@ impl ConsumerUpdate<'_> {
         let before = self.group.members.get(member_id).cloned();
         let assignor = self.group.preferred_assignor();
         let had_topics = self.group.has_topics(member_id);
-        let has_new_subscription = self.describe_member(member_id, request.facts(before.as_ref()));
+        let has_new_subscription = self.describe_member(member_id, request.member_metadata(before.as_ref()));
         self.resolve_regexes(&request.access)?;
         // A regular expression that matches no topic does not require a new assignment.
         let has_other_topics = has_new_subscription && (had_topics || self.group.has_topics(member_id));

@@ -121,7 +121,7 @@ pub(super) type ConsumerMember = ModernMember<ConsumerMemberValue, MemberProgres
 impl ConsumerMember {
     /// The metadata that the member sent when it joined, if it uses the classic protocol.
     pub fn classic(&self) -> Option<&ClassicMemberMetadata> {
-        self.facts.classic.0.as_ref()
+        self.metadata.classic.0.as_ref()
     }
 }
 

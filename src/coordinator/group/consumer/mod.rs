@@ -79,21 +79,21 @@ pub(super) struct ConsumerKind {
 }
 
 impl ConsumerGroup {
-    fn replay_member(&mut self, member_id: &MemberId, facts: Option<&ConsumerMemberValue>) {
+    fn replay_member(&mut self, member_id: &MemberId, metadata: Option<&ConsumerMemberValue>) {
         if let Some(before) = self.members.get(member_id).cloned() {
-            self.count_wishes(&before.facts, false);
+            self.count_subscriptions(&before.metadata, false);
         }
-        match facts {
-            Some(facts) => self.count_wishes(facts, true),
+        match metadata {
+            Some(metadata) => self.count_subscriptions(metadata, true),
             None => self.replay_assignment(member_id, None),
         }
-        self.put_facts(member_id, facts);
+        self.put_metadata(member_id, metadata);
     }
 
-    fn count_wishes(&mut self, facts: &ConsumerMemberValue, is_new: bool) {
-        facts.topics.iter().for_each(|topic| count(&mut self.own.subscribers, topic, is_new));
-        facts.regex.iter().for_each(|regex| count(&mut self.own.regex_users, regex, is_new));
-        facts.assignor.iter().for_each(|name| count(&mut self.own.assignor_votes, name, is_new));
+    fn count_subscriptions(&mut self, metadata: &ConsumerMemberValue, is_new: bool) {
+        metadata.topics.iter().for_each(|topic| count(&mut self.own.subscribers, topic, is_new));
+        metadata.regex.iter().for_each(|regex| count(&mut self.own.regex_users, regex, is_new));
+        metadata.assignor.iter().for_each(|name| count(&mut self.own.assignor_votes, name, is_new));
     }
 
     fn replay_assignment(&mut self, member_id: &MemberId, progress: Option<MemberProgress>) {
@@ -159,7 +159,7 @@ impl ConsumerGroup {
 }
 
 impl GroupKind for ConsumerKind {
-    type Facts = ConsumerMemberValue;
+    type Metadata = ConsumerMemberValue;
     type Progress = MemberProgress;
     type Target = PartitionSet;
 
@@ -194,8 +194,8 @@ impl GroupKind for ConsumerKind {
         group.reconciliation_state(MemberProgress::has_reached)
     }
 
-    fn member_record(key: MemberKey, facts: Option<ConsumerMemberValue>) -> GroupRecord {
-        GroupRecord::ConsumerMember(key, facts)
+    fn member_record(key: MemberKey, metadata: Option<ConsumerMemberValue>) -> GroupRecord {
+        GroupRecord::ConsumerMember(key, metadata)
     }
 
     fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord {
@@ -217,7 +217,7 @@ impl GroupKind for ConsumerKind {
     }
 
     fn new_member() -> ConsumerMember {
-        let facts = ConsumerMemberValue {
+        let metadata = ConsumerMemberValue {
             instance_id: None,
             rack_id: None,
             client_id: "".into(),
@@ -228,23 +228,23 @@ impl GroupKind for ConsumerKind {
             assignor: None,
             classic: NullableStruct(None),
         };
-        ConsumerMember { facts: Arc::new(facts), progress: Arc::new(MemberProgress::joining()) }
+        ConsumerMember { metadata: Arc::new(metadata), progress: Arc::new(MemberProgress::joining()) }
     }
 
-    fn client(facts: &ConsumerMemberValue) -> (&Arc<str>, &Arc<str>) {
-        (&facts.client_id, &facts.client_host)
+    fn client(metadata: &ConsumerMemberValue) -> (&Arc<str>, &Arc<str>) {
+        (&metadata.client_id, &metadata.client_host)
     }
 
     fn gained(before: &Self::Target, next: &Self::Target) -> usize {
         next.difference(before).count()
     }
 
-    fn rebalance_timeout_ms(facts: &ConsumerMemberValue) -> i32 {
-        facts.rebalance_timeout_ms
+    fn rebalance_timeout_ms(metadata: &ConsumerMemberValue) -> i32 {
+        metadata.rebalance_timeout_ms
     }
 
-    fn may_fall_silent(facts: &ConsumerMemberValue) -> bool {
-        facts.classic.0.is_none()
+    fn may_fall_silent(metadata: &ConsumerMemberValue) -> bool {
+        metadata.classic.0.is_none()
     }
 
     fn read_partitions(_: &ConsumerGroup, member: &ConsumerMember, image: &ClusterImage) -> ReadPartitions {
@@ -260,12 +260,12 @@ impl GroupKind for ConsumerKind {
         member.classic().map_or(settings.consumer_session_timeout_ms, |classic| classic.session_timeout_ms)
     }
 
-    fn instance(facts: &ConsumerMemberValue) -> Option<&InstanceId> {
-        facts.instance_id.as_ref()
+    fn instance(metadata: &ConsumerMemberValue) -> Option<&InstanceId> {
+        metadata.instance_id.as_ref()
     }
 
     fn revocation_timeout_ms(member: &ConsumerMember) -> Option<i32> {
-        (member.progress.state == MemberState::Unrevoked).then_some(member.facts.rebalance_timeout_ms)
+        (member.progress.state == MemberState::Unrevoked).then_some(member.metadata.rebalance_timeout_ms)
     }
 
     fn forget(&mut self, member_id: &MemberId) {

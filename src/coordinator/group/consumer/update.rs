@@ -23,17 +23,17 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Stores a member's metadata if it has changed. Returns true if the member's subscription has changed.
-    pub(super) fn describe_member(&mut self, member_id: &MemberId, facts: ConsumerMemberValue) -> bool {
-        let before = self.group.members.get(member_id).map(|member| member.facts.clone());
-        if before.as_deref() == Some(&facts) {
+    pub(super) fn describe_member(&mut self, member_id: &MemberId, metadata: ConsumerMemberValue) -> bool {
+        let before = self.group.members.get(member_id).map(|member| member.metadata.clone());
+        if before.as_deref() == Some(&metadata) {
             return false;
         }
         let has_changed = match &before {
-            Some(before) => before.topics != facts.topics || before.regex != facts.regex,
-            None => !facts.topics.is_empty() || facts.regex.is_some(),
+            Some(before) => before.topics != metadata.topics || before.regex != metadata.regex,
+            None => !metadata.topics.is_empty() || metadata.regex.is_some(),
         };
         let key = self.key(member_id);
-        self.write(GroupRecord::ConsumerMember(key, Some(facts)));
+        self.write(GroupRecord::ConsumerMember(key, Some(metadata)));
         has_changed
     }
 
@@ -73,9 +73,9 @@ impl ConsumerUpdate<'_> {
         let mut known: BTreeMap<_, Arc<BTreeSet<TopicId>>> = BTreeMap::new();
         let mut members = Vec::with_capacity(self.group.members.len());
         for (member_id, member) in &self.group.members {
-            let facts = &member.facts;
-            let topics = known.entry((&facts.topics[..], facts.regex.as_ref())).or_insert_with(|| {
-                let topics = self.group.topics_of(facts).filter_map(|name| image.topics.by_name(name));
+            let metadata = &member.metadata;
+            let topics = known.entry((&metadata.topics[..], metadata.regex.as_ref())).or_insert_with(|| {
+                let topics = self.group.topics_of(metadata).filter_map(|name| image.topics.by_name(name));
                 let sized = topics.map(|topic| {
                     sizes.insert(topic.id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX));
                     topic.id
@@ -83,7 +83,7 @@ impl ConsumerUpdate<'_> {
                 Arc::new(sized.collect())
             });
             members.push(AssignorMember {
-                instance_id: facts.instance_id.clone(),
+                instance_id: metadata.instance_id.clone(),
                 topics: topics.clone(),
                 before: self.group.target(member_id),
             });
@@ -100,7 +100,7 @@ impl ConsumerUpdate<'_> {
     ) -> bool {
         let Some(member) = self.group.members.get(member_id).cloned() else { return false };
         let topics: BTreeSet<TopicId> = {
-            let topics = self.group.topics_of(&member.facts);
+            let topics = self.group.topics_of(&member.metadata);
             topics.filter_map(|name| self.context.image.topics.by_name(name)).map(|topic| topic.id).collect()
         };
         let is_subscribed = |partition: &TopicIdPartition| topics.contains(&partition.topic);
@@ -156,12 +156,12 @@ impl ConsumerGroup {
 
     /// True if a member subscribes to a topic, which need not exist.
     pub(super) fn has_topics(&self, member_id: &MemberId) -> bool {
-        self.members.get(member_id).is_some_and(|member| self.topics_of(&member.facts).next().is_some())
+        self.members.get(member_id).is_some_and(|member| self.topics_of(&member.metadata).next().is_some())
     }
 
     /// The topics that a member subscribes to, by name or by a regular expression. A topic may appear twice.
-    pub(super) fn topics_of<'b>(&'b self, facts: &'b ConsumerMemberValue) -> impl Iterator<Item = &'b TopicName> {
-        let resolved = facts.regex.as_ref().and_then(|regex| self.own.regexes.get(regex));
-        facts.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics))
+    pub(super) fn topics_of<'b>(&'b self, metadata: &'b ConsumerMemberValue) -> impl Iterator<Item = &'b TopicName> {
+        let resolved = metadata.regex.as_ref().and_then(|regex| self.own.regexes.get(regex));
+        metadata.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics))
     }
 }

@@ -16,8 +16,8 @@ impl<K: GroupKind> ModernUpdate<'_, K> {
         let trigger = RebalanceTrigger {
             member: self.group.label(member_id),
             session_timeout_ms: K::session_timeout_ms(member, &self.settings),
-            rebalance_timeout_ms: K::rebalance_timeout_ms(&member.facts),
-            may_fall_silent: K::may_fall_silent(&member.facts),
+            rebalance_timeout_ms: K::rebalance_timeout_ms(&member.metadata),
+            may_fall_silent: K::may_fall_silent(&member.metadata),
             ..RebalanceTrigger::new(cause, self.context.now)
         };
         let read = cause.is_departure().then(|| K::read_partitions(&self.group, member, self.context.image));

@@ -29,7 +29,7 @@ pub(in crate::group) struct ModernUpdate<'a, K: GroupKind> {
     /// Set if this update converts the group to a classic group.
     pub(in crate::group) downgraded: Option<ClassicUpdate>,
     pub(in crate::group) records: Vec<GroupRecord>,
-    pub(in crate::group) answers: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
+    pub(in crate::group) responses: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
     pub(in crate::group) timers: Vec<TimerChange<GroupTimer>>,
     /// True if soft state, which the journal does not store, has changed.
     pub(in crate::group) has_changed: bool,
@@ -55,7 +55,7 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
             group,
             downgraded: None,
             records: Vec::new(),
-            answers: Vec::new(),
+            responses: Vec::new(),
             timers: Vec::new(),
             has_changed: false,
             notes: RebalanceNotes::default(),
@@ -149,14 +149,14 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
             );
             return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, message));
         };
-        let facts = (*before.facts).clone();
+        let metadata = (*before.metadata).clone();
         let target = self.group.target(owner);
         let owner = owner.clone();
         if K::epoch_of(&before.progress) != LEAVING_STATIC {
             self.note(RebalanceCause::StaticReplaced, &owner, None);
         }
         self.remove_member(&owner);
-        self.write(K::member_record(self.key(member_id), Some(facts)));
+        self.write(K::member_record(self.key(member_id), Some(metadata)));
         self.write(K::target_record(self.key(member_id), Some(&target)));
         self.set_progress(member_id, &progress);
         Ok(())

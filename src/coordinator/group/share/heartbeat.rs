@@ -48,14 +48,14 @@ impl ShareGroupHeartbeat {
         Err(ApiError::new(ErrorCode::InvalidRequest, refused))
     }
 
-    fn facts(&self, before: Option<&ShareMember>) -> ShareMemberValue {
-        let before = before.map(|member| &member.facts);
+    fn member_metadata(&self, before: Option<&ShareMember>) -> ShareMemberValue {
+        let before = before.map(|member| &member.metadata);
         let mut topics =
-            self.topics.clone().unwrap_or_else(|| before.map_or_else(Vec::new, |facts| facts.topics.clone()));
+            self.topics.clone().unwrap_or_else(|| before.map_or_else(Vec::new, |metadata| metadata.topics.clone()));
         topics.sort_unstable();
         topics.dedup();
         ShareMemberValue {
-            rack_id: self.rack_id.clone().or_else(|| before.and_then(|facts| facts.rack_id.clone())),
+            rack_id: self.rack_id.clone().or_else(|| before.and_then(|metadata| metadata.rack_id.clone())),
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             topics,
@@ -82,11 +82,11 @@ impl ShareUpdate<'_> {
             0 => self.check_size(member_id, None, self.context.config.broker().group_share_max_size)?,
             epoch => self.check_epoch(member_id, epoch)?,
         }
-        let facts = request.facts(before.as_ref());
-        let had_topics = before.as_ref().map(|member| member.facts.topics.clone());
-        let has_new_topics = had_topics.as_ref() != Some(&facts.topics);
-        if before.as_ref().is_none_or(|member| *member.facts != facts) {
-            self.write(GroupRecord::ShareMember(self.key(member_id), Some(facts)));
+        let metadata = request.member_metadata(before.as_ref());
+        let had_topics = before.as_ref().map(|member| member.metadata.topics.clone());
+        let has_new_topics = had_topics.as_ref() != Some(&metadata.topics);
+        if before.as_ref().is_none_or(|member| *member.metadata != metadata) {
+            self.write(GroupRecord::ShareMember(self.key(member_id), Some(metadata)));
         }
         let change = has_new_topics.then_some(RebalanceCause::SubscriptionChanged);
         self.note_heartbeat(member_id, request.epoch == 0, before.map(|member| member.progress.epoch), change);
@@ -129,7 +129,8 @@ impl ShareUpdate<'_> {
             let start = if known_topics.contains(&topic.id) { 0 } else { -1 };
             for partition in 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX) {
                 let partition = TopicIdPartition { topic: topic.id, partition };
-                let (requested_ms, start) = self.group.own.soft.asked.get(&partition).copied().unwrap_or((0, start));
+                let (requested_ms, start) =
+                    self.group.own.soft.requested.get(&partition).copied().unwrap_or((0, start));
                 let is_requested =
                     (0..RETRY_INTERVAL_MS).contains(&now.saturating_sub(requested_ms)) && requested_ms != 0;
                 let is_coming = is_requested && shared.initializing.contains(&partition);
@@ -158,7 +159,7 @@ impl ShareUpdate<'_> {
             shared.initialized.remove(partition);
             shared.initializing.insert(*partition);
             shared.deleting.remove(&partition.topic);
-            self.group.own.soft.asked.insert(*partition, (self.context.now, *start));
+            self.group.own.soft.requested.insert(*partition, (self.context.now, *start));
         }
         self.share(shared);
     }
@@ -221,7 +222,7 @@ impl ShareUpdate<'_> {
         let group = &self.group;
         let image = self.context.image;
         let input = |(member_id, member): (&MemberId, &ShareMember)| {
-            let topics = member.facts.topics.iter().filter_map(|name| image.topics.by_name(name));
+            let topics = member.metadata.topics.iter().filter_map(|name| image.topics.by_name(name));
             ShareAssignorMember {
                 topics: Arc::new(topics.map(|topic| topic.id).collect()),
                 before: group.target(member_id),
@@ -241,7 +242,7 @@ impl ShareUpdate<'_> {
             return false;
         }
         let image = self.context.image;
-        let topics = member.facts.topics.iter().filter_map(|name| image.topics.by_name(name));
+        let topics = member.metadata.topics.iter().filter_map(|name| image.topics.by_name(name));
         let topics: BTreeSet<TopicId> = topics.map(|topic| topic.id).collect();
         let target = group.target(member_id);
         let assigned: PartitionSet = target.iter().copied().filter(|at| topics.contains(&at.topic)).collect();

@@ -45,7 +45,7 @@ struct ShareSoft {
     checked_at: Offset,
     /// For each partition that is not initialized yet, the time of the request to the share coordinator, and the start
     /// offset.
-    asked: BTreeMap<TopicIdPartition, (WallMillis, Offset)>,
+    requested: BTreeMap<TopicIdPartition, (WallMillis, Offset)>,
 }
 
 /// The partitions whose delivery state is kept for a group.
@@ -122,7 +122,7 @@ pub(super) struct ShareKind {
 impl ShareGroup {
     /// The topics that the members subscribe to.
     pub(super) fn subscribed_topics(&self) -> BTreeSet<TopicName> {
-        self.members.values().flat_map(|member| &member.facts.topics).cloned().collect()
+        self.members.values().flat_map(|member| &member.metadata.topics).cloned().collect()
     }
 
     /// Returns the group without the soft state that only the shard's leader has.
@@ -135,7 +135,7 @@ impl ShareGroup {
 }
 
 impl GroupKind for ShareKind {
-    type Facts = ShareMemberValue;
+    type Metadata = ShareMemberValue;
     type Progress = ShareProgress;
     type Target = PartitionSet;
 
@@ -149,7 +149,7 @@ impl GroupKind for ShareKind {
                 group.metadata_hash = *metadata_hash;
             }
             GroupRecord::ShareTargetEpoch(_, value) => group.put_target_epoch(value.as_ref()),
-            GroupRecord::ShareMember(key, value) => group.put_facts(&key.member_id, value.as_ref()),
+            GroupRecord::ShareMember(key, value) => group.put_metadata(&key.member_id, value.as_ref()),
             GroupRecord::ShareTarget(key, value) => {
                 group.put_target(&key.member_id, value.as_ref().map(|value| partition_set(&value.partitions)));
             }
@@ -168,8 +168,8 @@ impl GroupKind for ShareKind {
         GroupState::Stable
     }
 
-    fn member_record(key: MemberKey, facts: Option<ShareMemberValue>) -> GroupRecord {
-        GroupRecord::ShareMember(key, facts)
+    fn member_record(key: MemberKey, metadata: Option<ShareMemberValue>) -> GroupRecord {
+        GroupRecord::ShareMember(key, metadata)
     }
 
     fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord {
@@ -189,14 +189,14 @@ impl GroupKind for ShareKind {
     }
 
     fn new_member() -> ShareMember {
-        let facts =
+        let metadata =
             ShareMemberValue { rack_id: None, client_id: "".into(), client_host: "".into(), topics: Vec::new() };
         let progress = ShareProgress { epoch: 0, previous_epoch: -1, assigned: PartitionSet::new() };
-        ShareMember { facts: Arc::new(facts), progress: Arc::new(progress) }
+        ShareMember { metadata: Arc::new(metadata), progress: Arc::new(progress) }
     }
 
-    fn client(facts: &ShareMemberValue) -> (&Arc<str>, &Arc<str>) {
-        (&facts.client_id, &facts.client_host)
+    fn client(metadata: &ShareMemberValue) -> (&Arc<str>, &Arc<str>) {
+        (&metadata.client_id, &metadata.client_host)
     }
 
     fn gained(before: &Self::Target, next: &Self::Target) -> usize {

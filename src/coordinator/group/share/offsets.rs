@@ -24,7 +24,7 @@ impl ShareGroup {
     pub(in crate::group) fn describe(&self) -> ShareGroupDescription {
         let member = |(member_id, member): (&MemberId, &ShareMember)| ShareMemberDescription {
             member_id: member_id.clone(),
-            facts: member.facts.clone(),
+            facts: member.metadata.clone(),
             epoch: member.progress.epoch,
             assigned: by_topic(member.progress.assigned.iter()),
         };
@@ -73,12 +73,12 @@ impl ShareUpdate<'_> {
             if shared.initializing.remove(partition) {
                 shared.initialized.insert(*partition);
             }
-            self.group.own.soft.asked.remove(partition);
+            self.group.own.soft.requested.remove(partition);
         }
         for partition in &change.failed {
             shared.initializing.remove(partition);
             // The next heartbeat retries the initialization.
-            if let Some((requested_ms, _)) = self.group.own.soft.asked.get_mut(partition) {
+            if let Some((requested_ms, _)) = self.group.own.soft.requested.get_mut(partition) {
                 *requested_ms = 0;
             }
         }

@@ -56,7 +56,7 @@ impl GroupShard {
             return Decision::answer(id, GroupResponse::SharedPartitionsChanged(()));
         };
         update.partitions_changed(changed);
-        update.answer(id, Ok(GroupResponse::SharedPartitionsChanged(())))
+        update.respond(id, Ok(GroupResponse::SharedPartitionsChanged(())))
     }
 
     pub(in crate::group) fn set_share_offsets(

@@ -10,7 +10,7 @@ impl StreamsGroup {
     pub(in crate::group) fn describe(&self) -> StreamsGroupDescription {
         let member = |(member_id, member): (&MemberId, &StreamsMember)| StreamsMemberDescription {
             member_id: member_id.clone(),
-            facts: member.facts.clone(),
+            facts: member.metadata.clone(),
             epoch: member.progress.epoch,
             assigned: member.progress.assigned.clone(),
             target: (*self.target(member_id)).clone(),

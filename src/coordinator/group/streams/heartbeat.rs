@@ -25,7 +25,7 @@ use ottla_base::ids::{PartitionIndex, TopicName};
 
 impl StreamsGroupHeartbeat {
     /// Merges the member metadata in this request with the previously stored metadata.
-    fn facts(&self, before: Option<&StreamsMemberValue>) -> StreamsMemberValue {
+    fn member_metadata(&self, before: Option<&StreamsMemberValue>) -> StreamsMemberValue {
         let endpoint = match (&self.endpoint, before) {
             (None, Some(before)) if self.epoch != 0 => before.endpoint.clone(),
             (endpoint, _) => NullableStruct(endpoint.clone()),
@@ -61,13 +61,13 @@ impl StreamsUpdate<'_> {
         let member_id = &request.member_id;
         let was_empty = self.group.members.is_empty();
         let before = self.group.members.get(member_id).cloned();
-        let has_new_facts = self.describe_member(request, before.as_ref());
-        let change = has_new_facts.then_some(RebalanceCause::SettingsChanged);
+        let has_new_metadata = self.describe_member(request, before.as_ref());
+        let change = has_new_metadata.then_some(RebalanceCause::SettingsChanged);
         self.note_heartbeat(member_id, request.epoch == 0, before.map(|member| member.progress.epoch), change);
         self.take_topology(request.topology.as_ref())?;
         let fitted = self.fit_topology()?;
         self.check_owned(request.owned.as_ref(), &fitted)?;
-        self.raise_epoch(has_new_facts, &fitted);
+        self.raise_epoch(has_new_metadata, &fitted);
         if was_empty && self.settings.streams_initial_rebalance_delay_ms > 0 {
             self.group.own.soft.is_delayed = true;
             let deadline = after(self.context.now, self.settings.streams_initial_rebalance_delay_ms);
@@ -104,22 +104,22 @@ impl StreamsUpdate<'_> {
 
     /// Stores the member's metadata if it has changed. Returns true if the change requires a new assignment.
     fn describe_member(&mut self, request: &StreamsGroupHeartbeat, before: Option<&StreamsMember>) -> bool {
-        let facts = request.facts(before.map(|member| &*member.facts));
-        let Some(before) = before.map(|member| member.facts.clone()) else {
-            self.note_endpoint(facts.endpoint.0.is_some());
-            self.write(GroupRecord::StreamsMember(self.key(&request.member_id), Some(facts)));
+        let metadata = request.member_metadata(before.map(|member| &*member.metadata));
+        let Some(before) = before.map(|member| member.metadata.clone()) else {
+            self.note_endpoint(metadata.endpoint.0.is_some());
+            self.write(GroupRecord::StreamsMember(self.key(&request.member_id), Some(metadata)));
             return true;
         };
-        if *before == facts {
+        if *before == metadata {
             return false;
         }
-        self.note_endpoint(before.endpoint != facts.endpoint);
-        let matters = before.topology_epoch != facts.topology_epoch
-            || before.rack_id != facts.rack_id
-            || before.client_tags != facts.client_tags
-            || before.process_id != facts.process_id;
-        let is_static = facts.instance_id.is_some();
-        self.write(GroupRecord::StreamsMember(self.key(&request.member_id), Some(facts)));
+        self.note_endpoint(before.endpoint != metadata.endpoint);
+        let matters = before.topology_epoch != metadata.topology_epoch
+            || before.rack_id != metadata.rack_id
+            || before.client_tags != metadata.client_tags
+            || before.process_id != metadata.process_id;
+        let is_static = metadata.instance_id.is_some();
+        self.write(GroupRecord::StreamsMember(self.key(&request.member_id), Some(metadata)));
         matters || !is_static
     }
 
@@ -220,7 +220,7 @@ impl StreamsUpdate<'_> {
         }
         let group = &self.group;
         let input = |(member_id, member): (&MemberId, &StreamsMember)| StreamsAssignorMember {
-            process: member.facts.process_id.clone(),
+            process: member.metadata.process_id.clone(),
             before: member.progress.assigned.clone(),
             offsets: group.own.soft.offsets.get(member_id).map_or_else(BTreeMap::new, |offsets| (**offsets).clone()),
         };
@@ -240,7 +240,7 @@ impl StreamsUpdate<'_> {
         let others = || self.group.members.iter().filter(|(id, _)| *id != member_id).map(|(_, other)| other);
         let is_active_elsewhere = |task: &TaskId| others().any(|other| other.progress.is_active(task));
         let is_in_process = |task: &TaskId| {
-            let mut process = others().filter(|other| other.facts.process_id == member.facts.process_id);
+            let mut process = others().filter(|other| other.metadata.process_id == member.metadata.process_id);
             process.any(|other| other.progress.assigned.all().chain(other.progress.revoking.all()).any(|at| at == task))
         };
         let epoch = self.group.assignment_epoch;
@@ -250,13 +250,13 @@ impl StreamsUpdate<'_> {
         let Some(progress) = step.of(&member.progress) else { return false };
         self.advance(member_id, &progress);
         let has_moved = progress.assigned != member.progress.assigned;
-        self.note_endpoint(has_moved && member.facts.endpoint.0.is_some());
+        self.note_endpoint(has_moved && member.metadata.endpoint.0.is_some());
         has_moved
     }
 
     fn statuses(&self, member: &StreamsMember, fitted: &FittedTopology) -> Vec<StatusDetail> {
         let mut statuses = Vec::new();
-        let own = member.facts.topology_epoch;
+        let own = member.metadata.topology_epoch;
         let known = self.group.own.topology.as_ref().map_or(0, |known| known.epoch);
         if own < known {
             let detail = format!("The member's topology epoch {own} is behind the group's topology epoch {known}.");
@@ -276,7 +276,7 @@ impl StreamsUpdate<'_> {
             statuses.push((StreamsStatus::ShutdownApplication, detail));
         }
         let tags = self.settings.streams_rack_aware_assignment_tags.iter();
-        let has_tag = |tag: &&String| member.facts.client_tags.iter().any(|own| *own.key == ***tag);
+        let has_tag = |tag: &&String| member.metadata.client_tags.iter().any(|own| *own.key == ***tag);
         let missing: Vec<&str> = tags.filter(|tag| !has_tag(tag)).map(String::as_str).collect();
         if !missing.is_empty() {
             let detail = format!(
@@ -305,7 +305,7 @@ impl StreamsUpdate<'_> {
         let of_member = |member: &StreamsMember| {
             let StreamsProgress { assigned, .. } = &*member.progress;
             Some(EndpointPartitions {
-                endpoint: member.facts.endpoint.0.clone()?,
+                endpoint: member.metadata.endpoint.0.clone()?,
                 active: partitions(&[&assigned.active]),
                 standby: partitions(&[&assigned.standby, &assigned.warmup]),
             })

@@ -138,7 +138,7 @@ impl StreamsGroup {
 }
 
 impl GroupKind for StreamsKind {
-    type Facts = StreamsMemberValue;
+    type Metadata = StreamsMemberValue;
     type Progress = StreamsProgress;
     type Target = Tasks;
 
@@ -155,7 +155,7 @@ impl GroupKind for StreamsKind {
                 group.own.assignment_configs.clone_from(&value.assignment_configs);
             }
             GroupRecord::StreamsTargetEpoch(_, value) => group.put_target_epoch(value.as_ref()),
-            GroupRecord::StreamsMember(key, value) => group.put_facts(&key.member_id, value.as_ref()),
+            GroupRecord::StreamsMember(key, value) => group.put_metadata(&key.member_id, value.as_ref()),
             GroupRecord::StreamsTarget(key, value) => {
                 group.put_target(&key.member_id, value.as_ref().map(Tasks::from_target))
             }
@@ -176,8 +176,8 @@ impl GroupKind for StreamsKind {
         }
     }
 
-    fn member_record(key: MemberKey, facts: Option<StreamsMemberValue>) -> GroupRecord {
-        GroupRecord::StreamsMember(key, facts)
+    fn member_record(key: MemberKey, metadata: Option<StreamsMemberValue>) -> GroupRecord {
+        GroupRecord::StreamsMember(key, metadata)
     }
 
     fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord {
@@ -197,7 +197,7 @@ impl GroupKind for StreamsKind {
     }
 
     fn new_member() -> StreamsMember {
-        let facts = StreamsMemberValue {
+        let metadata = StreamsMemberValue {
             instance_id: None,
             rack_id: None,
             client_id: "".into(),
@@ -208,19 +208,19 @@ impl GroupKind for StreamsKind {
             endpoint: NullableStruct(None),
             client_tags: Vec::new(),
         };
-        StreamsMember { facts: Arc::new(facts), progress: Arc::new(StreamsProgress::joining()) }
+        StreamsMember { metadata: Arc::new(metadata), progress: Arc::new(StreamsProgress::joining()) }
     }
 
-    fn client(facts: &StreamsMemberValue) -> (&Arc<str>, &Arc<str>) {
-        (&facts.client_id, &facts.client_host)
+    fn client(metadata: &StreamsMemberValue) -> (&Arc<str>, &Arc<str>) {
+        (&metadata.client_id, &metadata.client_host)
     }
 
     fn gained(before: &Self::Target, next: &Self::Target) -> usize {
         next.active.difference(&before.active).count()
     }
 
-    fn rebalance_timeout_ms(facts: &StreamsMemberValue) -> i32 {
-        facts.rebalance_timeout_ms
+    fn rebalance_timeout_ms(metadata: &StreamsMemberValue) -> i32 {
+        metadata.rebalance_timeout_ms
     }
 
     fn read_partitions(group: &StreamsGroup, member: &StreamsMember, _: &ClusterImage) -> ReadPartitions {
@@ -242,12 +242,12 @@ impl GroupKind for StreamsKind {
         settings.streams_session_timeout_ms
     }
 
-    fn instance(facts: &StreamsMemberValue) -> Option<&InstanceId> {
-        facts.instance_id.as_ref()
+    fn instance(metadata: &StreamsMemberValue) -> Option<&InstanceId> {
+        metadata.instance_id.as_ref()
     }
 
     fn revocation_timeout_ms(member: &StreamsMember) -> Option<i32> {
-        (member.progress.state == TaskProgress::Unrevoked).then_some(member.facts.rebalance_timeout_ms)
+        (member.progress.state == TaskProgress::Unrevoked).then_some(member.metadata.rebalance_timeout_ms)
     }
 
     fn forget(&mut self, member_id: &MemberId) {

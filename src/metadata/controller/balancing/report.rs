@@ -12,15 +12,21 @@ use ottla_base::ids::{BrokerId, TopicId, TopicIdPartition};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{PartitionNote, own_moves};
 
+/// The cluster state and the settings that a report is computed from.
+#[derive(Clone, Copy)]
+pub struct ReportInputs<'a> {
+    pub image: &'a ClusterImage,
+    pub goals: &'a Goals,
+    pub policy: &'a BalancePolicy,
+    pub usage: &'a ClusterUsage,
+    /// The brokers that have been down for longer than a restart takes.
+    pub absent: &'a BTreeSet<BrokerId>,
+}
+
 /// Computes a plan and returns a report that lists its first `moves_named` moves. The report does not say whether the
-/// balancer is waiting. `absent` holds the brokers that have been down for longer than a restart takes.
-pub fn report(
-    image: &ClusterImage,
-    (goals, policy): (&Goals, &BalancePolicy),
-    usage: &ClusterUsage,
-    absent: &BTreeSet<BrokerId>,
-    moves_named: usize,
-) -> BalancingReport {
+/// balancer is waiting.
+pub fn report(inputs: ReportInputs<'_>, moves_named: usize) -> BalancingReport {
+    let ReportInputs { image, goals, policy, usage, absent } = inputs;
     let plan = plan(image, goals, usage);
     let under_way = under_way(image, usage);
     let all = || plan.moves.iter().chain(under_way.iter().map(|(begun, _)| begun));
@@ -34,15 +40,15 @@ pub fn report(
         resting: None,
         is_gated: false,
         brokers: brokers(image, goals, usage, &plan),
-        under_way: under_way.iter().map(|(begun, copied)| told(image, begun, *copied)).collect(),
-        planned: plan.moves.iter().take(moves_named).map(|planned| told(image, planned, 0)).collect(),
+        under_way: under_way.iter().map(|(begun, copied)| partition_move(image, begun, *copied)).collect(),
+        planned: plan.moves.iter().take(moves_named).map(|planned| partition_move(image, planned, 0)).collect(),
         partitions_left: all().map(|it| (it.topic, it.index)).collect::<BTreeSet<_>>().len(),
         replicas_left: all().map(PlannedMove::copies).sum(),
         bytes_left: under_way.iter().fold(bytes, |left, (_, copied)| left.saturating_sub(*copied)),
         obstacles: plan
             .hindered
             .iter()
-            .map(|(key, partitions)| obstacle(image, (goals, absent), *key, partitions))
+            .map(|(key, partitions)| obstacle(image, goals, absent, *key, partitions))
             .collect(),
         pinned_topics: pinned.map(|topic| topic.name.to_string()).collect(),
     }
@@ -61,7 +67,7 @@ fn under_way(image: &ClusterImage, usage: &ClusterUsage) -> Vec<(PlannedMove, u6
     own_moves(image).into_iter().filter_map(begun).collect()
 }
 
-fn told(image: &ClusterImage, planned: &PlannedMove, copied_bytes: u64) -> PartitionMove {
+fn partition_move(image: &ClusterImage, planned: &PlannedMove, copied_bytes: u64) -> PartitionMove {
     let [from, to] = [&planned.from, &planned.to].map(|ids| ids.iter().map(|id| id.0).collect());
     let topic = topic_name(image, planned.topic);
     let partition = planned.index;
@@ -109,7 +115,8 @@ fn brokers(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage, plan: &Mov
 
 fn obstacle(
     image: &ClusterImage,
-    (goals, absent): (&Goals, &BTreeSet<BrokerId>),
+    goals: &Goals,
+    absent: &BTreeSet<BrokerId>,
     (why, broker): (Hindrance, Option<BrokerId>),
     partitions: &[TopicIdPartition],
 ) -> Obstacle {

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::presence::Presences;
-use super::report::report;
+use super::report::{ReportInputs, report};
 use super::requests::{BalancePolicy, Goals, run_factor};
 use super::usage::ClusterUsage;
 use ottla_admin::balancing::{BalancingReport, BalancingRequest, MOVES_NAMED_MAX};
@@ -42,7 +42,7 @@ pub struct BalancerState {
     pub policy: OnceLock<BalancePolicySource>,
     pub seen: Mutex<BalancerSight>,
     /// Held while a plan is computed for a query.
-    answering: tokio::sync::Mutex<()>,
+    query_lock: tokio::sync::Mutex<()>,
 }
 
 /// What this controller has seen since it became active.
@@ -57,13 +57,13 @@ pub struct BalancerSight {
 impl BalancerState {
     /// Computes a plan for a query, using the latest image at the time the query gets its turn. Returns `None` while
     /// the node is starting.
-    pub async fn answer(
+    pub async fn respond(
         &self,
         env: &Env,
         image: impl FnOnce() -> Arc<ClusterImage>,
         request: BalancingRequest,
     ) -> Option<BalancingReport> {
-        let _turn = self.answering.lock().await;
+        let _turn = self.query_lock.lock().await;
         let policy = self.policy.get()?();
         let image = image();
         let now = env.now();
@@ -77,8 +77,10 @@ impl BalancerState {
             }
             let absent = seen.absent(&image, &policy, now);
             let named = request.moves_named.min(MOVES_NAMED_MAX);
-            let report = report(&image, (&goals, &policy), &seen.usage, &absent, named);
-            let resting = seen.resting(&image, (&goals, &policy), now).filter(|_| !goals.is_empty());
+            let inputs =
+                ReportInputs { image: &image, goals: &goals, policy: &policy, usage: &seen.usage, absent: &absent };
+            let report = report(inputs, named);
+            let resting = seen.resting(&image, &goals, &policy, now).filter(|_| !goals.is_empty());
             BalancingReport { resting, ..report }
         });
         Some(planned.await)
@@ -107,12 +109,7 @@ impl BalancerSight {
     }
 
     /// Returns a message that explains why no move may start, or `None` if moves may start.
-    pub fn resting(
-        &self,
-        image: &ClusterImage,
-        (goals, policy): (&Goals, &BalancePolicy),
-        now: Instant,
-    ) -> Option<String> {
+    pub fn resting(&self, image: &ClusterImage, goals: &Goals, policy: &BalancePolicy, now: Instant) -> Option<String> {
         if BalancerNote::Paused.of(image).is_some() {
             let minutes = CANCEL_PAUSE.as_secs() / 60;
             return Some(format!(

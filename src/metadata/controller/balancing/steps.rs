@@ -46,7 +46,7 @@ impl ControllerRequest for KeepNotes {
             return false;
         }
         for (topic, index, reason) in own_moves(round.image()) {
-            end_move(round, &self, (topic, index), reason);
+            end_move(round, &self, topic, index, reason);
         }
         let image = round.image();
         let gone = (!goals.is_empty() && !goals.gone.is_empty()).then(|| join_brokers(&goals.gone));
@@ -100,7 +100,7 @@ impl ControllerRequest for EndRun {
 
 /// Cancels a move whose reason no longer applies, whose new broker cannot take the replica, or that has no replica left
 /// to copy from. When a move ends, the preferred replica is elected leader.
-fn end_move(round: &mut Round, requested: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
+fn end_move(round: &mut Round, requested: &KeepNotes, topic: TopicId, index: PartitionIndex, reason: MoveReason) {
     let image = round.image();
     let goals = &requested.goals;
     let mut change = None;

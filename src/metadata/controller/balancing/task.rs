@@ -106,7 +106,7 @@ impl ReplicaBalancer<'_> {
         if has_move_ended(before, &image) {
             self.last_end = tasks.env().now();
         }
-        if is_new_request || goals.is_empty() || !are_kept || seen.resting(&image, (&goals, &policy), now).is_some() {
+        if is_new_request || goals.is_empty() || !are_kept || seen.resting(&image, &goals, &policy, now).is_some() {
             self.queue = None;
             return Ok(());
         }

@@ -97,7 +97,7 @@ impl MadeUpCluster {
         response
     }
 
-    fn order(&mut self, key: &str, value: &str) {
+    fn set_config(&mut self, key: &str, value: &str) {
         let alteration = Alteration::Change(vec![(key.to_owned(), SettingChange::Set(value.to_owned()))]);
         let alterations = vec![SettingAlteration { kind: ResourceKind::Broker, name: String::new(), alteration }];
         assert_eq!(self.decide(AlterConfigs { alterations, validate: false }), [Ok(())]);
@@ -226,7 +226,7 @@ fn ids(digits: &str) -> Vec<BrokerId> {
 #[test]
 fn a_drain_moves_only_the_replicas_of_its_broker() {
     let mut cluster = MadeUpCluster::with("-----").topic("12 12 12 31");
-    cluster.order(DRAIN_BROKERS, "3");
+    cluster.set_config(DRAIN_BROKERS, "3");
     assert_eq!((cluster.run(1), cluster.replicas().as_str()), (1, "12 12 12 41"));
     assert!(
         place_in(&cluster.image, &Default::default(), 0..1, 5, 0)
@@ -238,32 +238,32 @@ fn a_drain_moves_only_the_replicas_of_its_broker() {
 #[test]
 fn a_replica_leaves_the_only_other_rack_to_the_one_that_needs_it() {
     let mut cluster = MadeUpCluster::with("abcaa").topic("314");
-    cluster.order(DRAIN_BROKERS, "1,3");
+    cluster.set_config(DRAIN_BROKERS, "1,3");
     assert_eq!((cluster.run(1), cluster.replicas().as_str()), (2, "254"));
 }
 
 #[test]
 fn a_drain_that_is_stuck_says_why_and_moves_the_leaders() {
     let mut few = MadeUpCluster::with("---").topic("312");
-    few.order(DRAIN_BROKERS, "3");
+    few.set_config(DRAIN_BROKERS, "3");
     assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (0, "132", vec![Hindrance::Brokers]));
     few.add_brokers("-");
     few.keep_notes();
     assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (1, "142", vec![]));
     let mut racks = MadeUpCluster::with("abca").topic("123");
-    racks.order(DRAIN_BROKERS, "3");
+    racks.set_config(DRAIN_BROKERS, "3");
     assert_eq!(racks.hindrances(), [Hindrance::Racks]);
     let mut room = MadeUpCluster::with("--").topic("1 2 2");
     room.measure(&[100, 100], &[50, 30, 30]);
-    room.order(DRAIN_BROKERS, "2");
+    room.set_config(DRAIN_BROKERS, "2");
     assert_eq!((room.plan().moves.len(), room.hindrances()), (1, vec![Hindrance::Room]), "one of the two fits");
 }
 
 #[test]
 fn a_run_raises_the_factor_and_ends() {
     let mut cluster = MadeUpCluster::with("---").topic("1 1 1");
-    cluster.order(BALANCE_ONCE_FACTOR, "3");
-    cluster.order(BALANCE_ONCE, "true");
+    cluster.set_config(BALANCE_ONCE_FACTOR, "3");
+    cluster.set_config(BALANCE_ONCE, "true");
     assert_eq!(cluster.run(2), 6);
     assert_eq!(cluster.plan().outcome.into_values().collect::<Vec<_>>(), [(3, 1); 3]);
     assert!(cluster.decide(EndRun { goals: cluster.goals(), policy: POLICY }));
@@ -274,7 +274,7 @@ fn a_run_raises_the_factor_and_ends() {
 fn a_full_disk_is_relieved_and_not_filled_again() {
     let mut cluster = MadeUpCluster::with("--").topic("1 1 2 2");
     let sizes = [60, 30, 20, 20];
-    cluster.order(BALANCE_ONCE, "true");
+    cluster.set_config(BALANCE_ONCE, "true");
     for expected in ["2 1 2 2", "2 1 1 2", "2 1 1 2"] {
         cluster.measure(&[100, 1000], &sizes);
         cluster.start(1);
@@ -287,7 +287,7 @@ fn a_full_disk_is_relieved_and_not_filled_again() {
 fn users_keep_their_reassignments_and_may_cancel_the_others() {
     let mut cluster = MadeUpCluster::with("---").topic("1 2 2 2");
     cluster.reassign(0, Some("2"));
-    cluster.order(BALANCE_ONCE, "true");
+    cluster.set_config(BALANCE_ONCE, "true");
     cluster.reassign(1, Some("2"));
     cluster.catch_up();
     assert_eq!(cluster.plan().moves.iter().map(|it| it.index).collect::<Vec<_>>(), [2, 3]);
@@ -296,7 +296,7 @@ fn users_keep_their_reassignments_and_may_cancel_the_others() {
     cluster.keep_notes();
     assert_eq!((cluster.replicas().as_str(), run_factor(&cluster.image)), ("2 2 2 2", None), "the run has ended");
     assert!(BalancerNote::Paused.of(&cluster.image).is_some() && own_moves(&cluster.image).is_empty());
-    cluster.order(BALANCE_ONCE, "true");
+    cluster.set_config(BALANCE_ONCE, "true");
     assert_eq!(cluster.plan().moves[0].index, 0, "a new run has no pins");
 }
 
@@ -306,7 +306,7 @@ fn moves_wait_for_a_broker_until_it_is_gone() {
     let mut presences = Presences::default();
     let start = Env::real().now();
     assert!(presences.observe(&cluster.image, start) && !presences.observe(&cluster.image, start));
-    cluster.order(BALANCE_ONCE, "true");
+    cluster.set_config(BALANCE_ONCE, "true");
     cluster.fence(2, true);
     assert!(!presences.observe(&cluster.image, start));
     assert!(presences.restart(&cluster.image, &cluster.goals(), &[]).unwrap().starts_with("broker 2 is down"));
@@ -322,7 +322,7 @@ fn moves_wait_for_a_broker_until_it_is_gone() {
 #[test]
 fn the_end_of_a_move_is_noticed_while_another_is_in_progress() {
     let mut cluster = MadeUpCluster::with("--").topic("2 2");
-    cluster.order(DRAIN_BROKERS, "2");
+    cluster.set_config(DRAIN_BROKERS, "2");
     assert_eq!(cluster.start(2).map(|started| started.len()), Some(2));
     let started = cluster.image.clone();
     assert!(!has_move_ended(&started, &cluster.image));
@@ -338,7 +338,7 @@ fn the_end_of_a_move_is_noticed_while_another_is_in_progress() {
 #[test]
 fn a_move_without_a_source_gives_up_its_place() {
     let mut cluster = MadeUpCluster::with("---").topic("3");
-    cluster.order(DRAIN_BROKERS, "3");
+    cluster.set_config(DRAIN_BROKERS, "3");
     assert_eq!(cluster.start(1).map(|started| started.len()), Some(1));
     cluster.fence(3, true);
     cluster.change(0, PartitionChange { leader: Some(None), ..PartitionChange::default() });
@@ -381,7 +381,7 @@ fn grown((old, new, racks): (usize, usize, usize), topics: u64, partitions: i32)
     let mut cluster = MadeUpCluster::with(&letters(0, old));
     (0..topics).for_each(|seed| cluster.create(partitions, 3, seed.wrapping_mul(0x9e37_79b9) >> 8));
     cluster.add_brokers(&letters(old, new));
-    cluster.order(BALANCE_ONCE, "true");
+    cluster.set_config(BALANCE_ONCE, "true");
     cluster
 }
 
@@ -444,14 +444,14 @@ proptest! {
         let mut cluster = MadeUpCluster::with("---");
         topics.into_iter().for_each(|(partitions, factor, seed)| cluster.create(partitions, factor, seed));
         cluster.add_brokers("--");
-        cluster.order(BALANCE_ONCE, "true");
+        cluster.set_config(BALANCE_ONCE, "true");
         cluster.run(at_once);
         let totals = cluster.plan().outcome.into_values().map(|(replicas, _)| replicas).collect::<BTreeSet<_>>();
         prop_assert!(cluster.gap(&ids("12345")) <= 1, "{}", cluster.replicas());
         prop_assert!(totals.last().unwrap() - totals.first().unwrap() <= 1, "{}", cluster.replicas());
         let ended = cluster.decide(EndRun { goals: cluster.goals(), policy: POLICY });
         let drained = [first, (first + step - 1) % 5 + 1];
-        cluster.order(DRAIN_BROKERS, &format!("{},{}", drained[0], drained[1]));
+        cluster.set_config(DRAIN_BROKERS, &format!("{},{}", drained[0], drained[1]));
         cluster.run(at_once);
         let staying: Vec<BrokerId> = (1..6).filter(|id| !drained.contains(id)).map(BrokerId).collect();
         prop_assert!(ended && cluster.gap(&staying) <= 1, "{}", cluster.replicas());
@@ -471,9 +471,9 @@ proptest! {
             };
             cluster.assign((0..partitions).map(replicas).collect());
         }
-        cluster.order(DRAIN_BROKERS, if is_draining { "1" } else { "" });
-        cluster.order(BALANCE_ONCE_FACTOR, &factor.to_string());
-        cluster.order(BALANCE_ONCE, "true");
+        cluster.set_config(DRAIN_BROKERS, if is_draining { "1" } else { "" });
+        cluster.set_config(BALANCE_ONCE_FACTOR, &factor.to_string());
+        cluster.set_config(BALANCE_ONCE, "true");
         cluster.run(at_once);
         let mut by_rack: BTreeMap<char, Vec<BrokerId>> = BTreeMap::new();
         for (id, rack) in (1..).zip(racks.chars()).skip(usize::from(is_draining)) {

@@ -24,7 +24,7 @@ fn round() -> Round {
     Round::new(ClusterImage::default().replay(&records), Rules::plain())
 }
 
-fn ask(round: &mut Round, change: TierChange) -> Result<Vec<bool>, ApiError> {
+fn send(round: &mut Round, change: TierChange) -> Result<Vec<bool>, ApiError> {
     ChangeTier { change, now_ms: 1 }.decide(round)
 }
 
@@ -38,13 +38,13 @@ fn commit(run: Run, leader_epoch: LeaderEpoch) -> TierChange {
 }
 
 fn begin(round: &mut Round, pack: u128) {
-    ask(round, TierChange::Begin { pack: KafkaUuid(pack), order: 0, keys: Vec::new() }).unwrap();
+    send(round, TierChange::Begin { pack: KafkaUuid(pack), order: 0, keys: Vec::new() }).unwrap();
 }
 
 /// True if the run is taken.
 fn uploads(round: &mut Round, run: Run, epoch: LeaderEpoch) -> bool {
     begin(round, run.pack.0);
-    ask(round, commit(run, epoch)) == Ok(vec![true])
+    send(round, commit(run, epoch)) == Ok(vec![true])
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn an_upload_from_before_tiering_was_disabled_is_rejected() {
     begin(round, 1);
     // The setting itself stays on, as if tiering had been enabled again.
     round.accept(on_topic_settings(round.image(), "t", &SettingMap::new()));
-    assert_eq!(ask(round, commit(run(1, 0, 10), EPOCH)), Ok(vec![false]));
+    assert_eq!(send(round, commit(run(1, 0, 10), EPOCH)), Ok(vec![false]));
     assert!(uploads(round, run(2, 0, 10), EPOCH + 1));
 }
 
@@ -86,10 +86,10 @@ fn an_abandoned_pack_is_never_committed_and_a_live_one_never_removed() {
     assert!(uploads(round, run(1, 0, 10), EPOCH));
     begin(round, 2);
     let both = vec![KafkaUuid(1), KafkaUuid(2)];
-    ask(round, TierChange::Abandon(both.clone())).unwrap();
-    assert!(ask(round, commit(run(2, 10, 20), EPOCH)).is_err());
-    ask(round, TierChange::Deleted { packs: both, keys: Vec::new() }).unwrap();
-    assert!(ask(round, commit(run(2, 10, 20), EPOCH)).is_err());
+    send(round, TierChange::Abandon(both.clone())).unwrap();
+    assert!(send(round, commit(run(2, 10, 20), EPOCH)).is_err());
+    send(round, TierChange::Deleted { packs: both, keys: Vec::new() }).unwrap();
+    assert!(send(round, commit(run(2, 10, 20), EPOCH)).is_err());
     assert_eq!(round.image().tier.packs().map(|(id, _)| id.0).collect::<Vec<_>>(), [1]);
 }
 
@@ -102,16 +102,16 @@ fn a_rewrite_needs_its_sources_and_a_release_all_records() {
         let sources = vec![(KafkaUuid(1), 0), (KafkaUuid(2), 0)];
         let rewrites = vec![RunRewrite { id: ID, sources, run: run(pack, 0, 20) }];
         let change = TierChange::Commit { pack: KafkaUuid(pack), bytes: 10, uploads: Vec::new(), rewrites };
-        assert_eq!(ask(round, change), Ok(vec![is_taken]));
+        assert_eq!(send(round, change), Ok(vec![is_taken]));
     }
     let changes = [LogChange::Start(5), LogChange::Release(6), LogChange::Remove, LogChange::Release(5)];
-    let taken = ask(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
+    let taken = send(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
     assert_eq!(taken, Ok(vec![true, false, false, false]));
     let name = "t".to_owned();
     let key = FETCH_BACK.to_owned();
     let value = Some("true".to_owned());
     round.accept(vec![MetadataRecord::Config { kind: ResourceKind::Topic, name, key, value }]);
-    let taken = ask(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
+    let taken = send(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
     assert_eq!(taken, Ok(vec![true, false, false, true]));
     assert!(!round.image().tier.has_runs(PARTITION.topic));
 }
@@ -121,9 +121,9 @@ fn a_cluster_that_has_lost_the_bucket_begins_no_pack() {
     let round = &mut round();
     let before = TierOwner::default();
     let after = TierOwner { other: Some(4), ..TierOwner::default() };
-    ask(round, TierChange::Owner { before, after }).unwrap();
-    assert!(ask(round, TierChange::Owner { before, after: before }).is_err());
-    assert!(ask(round, TierChange::Begin { pack: KafkaUuid(1), order: 0, keys: Vec::new() }).is_err());
+    send(round, TierChange::Owner { before, after }).unwrap();
+    assert!(send(round, TierChange::Owner { before, after: before }).is_err());
+    assert!(send(round, TierChange::Begin { pack: KafkaUuid(1), order: 0, keys: Vec::new() }).is_err());
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn the_claim_of_an_empty_place_forgets_the_copies_but_no_tiered_run() {
     for (generation, previous, logs, keys) in [(1, 9, 2, 1), (2, 0, 1, 0)] {
         let before = round.image().tier.owner;
         let after = TierOwner { generation, token: KafkaUuid(3), previous: KafkaUuid(previous), other: None };
-        ask(round, TierChange::Owner { before, after }).unwrap();
+        send(round, TierChange::Owner { before, after }).unwrap();
         assert_eq!((round.image().tier.logs().count(), round.image().tier.keys().count()), (logs, keys));
     }
 }

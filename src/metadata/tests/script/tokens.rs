@@ -8,7 +8,7 @@ use crate::controller::tokens::{ChangeDelegationToken, CreateDelegationToken, Sw
 use ottla_base::error::ApiError;
 
 /// These errors have no message.
-fn told<T: Debug>(response: Result<T, ApiError>) -> String {
+fn show_response<T: Debug>(response: Result<T, ApiError>) -> String {
     response.map_or_else(|why| why.code.to_string(), |response| format!("ok {response:?}"))
 }
 
@@ -30,13 +30,13 @@ impl Runner {
                 let renewers = renewers.map(str::to_owned).collect();
                 let lifetime_ms = period_ms("lifetime");
                 let request = CreateDelegationToken { id, owner, requester, renewers, lifetime_ms, now_ms };
-                return self.decide(request, told);
+                return self.decide(request, show_response);
             }
             "renew" => TokenChange::Renew(period_ms("period")),
             "expire" => TokenChange::Expire(period_ms("period")),
             _ => return self.decide(SweepDelegationTokens { now_ms }, |swept| format!("{swept:?}")),
         };
         let request = ChangeDelegationToken { id, requester, change, now_ms };
-        self.decide(request, |response| told(response.map(|ms| ms / HOUR_MS)));
+        self.decide(request, |response| show_response(response.map(|ms| ms / HOUR_MS)));
     }
 }

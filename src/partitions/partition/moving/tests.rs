@@ -187,7 +187,7 @@ impl Model {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends so many records; the producer may wait for the answer.
+    /// Appends so many records; the producer may wait for the response.
     Produce(usize, bool),
     NewEpoch,
     /// In 1/16ths of the log.
@@ -201,7 +201,7 @@ enum Step {
     /// A disk is slow until the next crash.
     Slow(usize),
     /// The controller learns the replica's directory, and the broker may learn that it has.
-    Tell(bool),
+    Report(bool),
     /// A disk fails; a crash follows soon.
     Fail(usize, Kept),
     Crash(Kept),
@@ -222,7 +222,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1usize..4).prop_map(Step::Follow),
         6 => (0u64..12).prop_map(Step::Time),
         1 => (0usize..3).prop_map(Step::Slow),
-        2 => any::<bool>().prop_map(Step::Tell),
+        2 => any::<bool>().prop_map(Step::Report),
         1 => (0usize..3, kept()).prop_map(|(disk, kept)| Step::Fail(disk, kept)),
         2 => kept().prop_map(Step::Crash),
         1 => (0usize..3, kept(), kept()).prop_map(|(disk, kept, then)| Step::Miss(disk, kept, then)),
@@ -357,12 +357,12 @@ impl World {
         self.missed = true;
         self.look_what_is_left().await;
         self.produce(1, true).await;
-        self.tell(true);
+        self.report(true);
         self.env.sleep(Duration::from_millis(4)).await;
         self.produce(1, false).await;
     }
 
-    fn tell(&mut self, heard: bool) {
+    fn report(&mut self, heard: bool) {
         self.assigned = self.life.partition.confirmed_directory().unwrap_or(self.assigned);
         if heard {
             self.life.partition.set_assigned_directory(self.assigned);
@@ -406,14 +406,14 @@ impl World {
             Step::Follow(records) => self.follow(*records).await,
             Step::Slow(disk) => self.disks[*disk].set_delay_max(Duration::from_millis(40)),
             Step::Time(ms) => self.env.sleep(Duration::from_millis(*ms)).await,
-            Step::Tell(heard) => self.tell(*heard),
+            Step::Report(heard) => self.report(*heard),
             Step::Fail(disk, kept) => {
                 self.disks[*disk].break_with("input/output error");
                 for waits in [false, true, true] {
                     self.produce(1, waits).await;
                     self.env.sleep(Duration::from_millis(2)).await;
                 }
-                self.tell(true);
+                self.report(true);
                 self.crash(*kept).await;
             }
             Step::Crash(kept) => self.crash(*kept).await,
@@ -428,7 +428,7 @@ impl World {
     /// Waits for the end of the move. Then only the partition's directory may have a log.
     async fn arrive(&mut self) {
         while self.life.partition.future().is_some() || self.life.partition.core.lock().moving.replaced.is_some() {
-            self.tell(true);
+            self.report(true);
             self.env.sleep(Duration::from_millis(1)).await;
         }
         self.life.partition.all_synced().await.unwrap();

@@ -25,7 +25,7 @@ fn fetch(partition: &mut SharePartition, end: Offset, now_ms: u64) -> Vec<Offset
 }
 
 /// Releases the offsets that `fails` names, accepts the others, and returns how many ranges are written.
-fn answer(partition: &mut SharePartition, offsets: &[Offset], fails: fn(Offset) -> bool, now_ms: u64) -> usize {
+fn respond(partition: &mut SharePartition, offsets: &[Offset], fails: fn(Offset) -> bool, now_ms: u64) -> usize {
     let says = |offset| if fails(offset) { AcknowledgeType::Release } else { AcknowledgeType::Accept };
     let said = Vec::from_iter(offsets.iter().map(|&first| Acknowledgement { first, last: first, says: says(first) }));
     partition.acknowledge("a", &said, &LIMITS, now_ms).unwrap();
@@ -41,7 +41,7 @@ fn the_wait_doubles_up_to_its_limit() {
     for now_ms in (0..20_000).step_by(100) {
         let offsets = fetch(&mut partition, 1, now_ms);
         deliveries.extend(offsets.iter().map(|_| now_ms));
-        answer(&mut partition, &offsets, |_| true, now_ms);
+        respond(&mut partition, &offsets, |_| true, now_ms);
     }
     assert_eq!(deliveries, [0, 1000, 3000, 7000, 12_000]);
     assert_eq!((DeliveryEvents::take(&mut partition).discarded, ShareBackoff::waiting(&partition)), (1, 0));
@@ -52,11 +52,11 @@ fn records_pass_one_that_waits_and_leave_no_state_behind() {
     let mut partition = load(&[]);
     for _ in 0..100 {
         let offsets = fetch(&mut partition, 1000, 0);
-        assert!(offsets.len() == 10 && answer(&mut partition, &offsets, |offset| offset == 0, 0) <= 2);
+        assert!(offsets.len() == 10 && respond(&mut partition, &offsets, |offset| offset == 0, 0) <= 2);
     }
     assert_eq!((partition.start(), partition.records.len(), ShareBackoff::waiting(&partition)), (0, 2, 1));
     assert_eq!(fetch(&mut partition, 1000, 1000), [0]);
-    answer(&mut partition, &[0], |_| false, 1000);
+    respond(&mut partition, &[0], |_| false, 1000);
     assert_eq!(partition.start(), 1000);
 }
 
@@ -65,7 +65,7 @@ fn an_outage_stops_at_the_limit_of_waiting_records() {
     let mut partition = load(&[]);
     for _ in 0..WAITING_MAX / 10 + 5 {
         let offsets = fetch(&mut partition, Offset::MAX, 0);
-        answer(&mut partition, &offsets, |_| true, 0);
+        respond(&mut partition, &offsets, |_| true, 0);
     }
     assert_eq!((ShareBackoff::waiting(&partition), partition.end), (WAITING_MAX, WAITING_MAX));
 }

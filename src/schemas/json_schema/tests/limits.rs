@@ -1,4 +1,4 @@
-//! Schemas and records that are deep, wide or exponential.
+//! Tests with schemas and records that are deep, wide or exponential.
 
 use super::*;
 use crate::terms::Incompatibility;

@@ -1,4 +1,4 @@
-//! What the tests of JSON Schema share. Their JSON is written with `'` for `"`.
+//! Shared helpers for the JSON Schema tests. Test inputs use `'` in place of `"`.
 
 mod limits;
 mod parsing;

@@ -1,4 +1,4 @@
-//! What is accepted, how it is printed, and where a `$ref` leads.
+//! Tests of which schemas are accepted, how they are printed, and how a `$ref` resolves.
 
 use super::*;
 use crate::json_schema::pattern::SchemaPattern;

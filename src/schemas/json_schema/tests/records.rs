@@ -1,4 +1,4 @@
-//! The codec.
+//! Tests of the record codec.
 
 use super::*;
 

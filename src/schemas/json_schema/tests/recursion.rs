@@ -1,4 +1,5 @@
-//! Remembered verdicts against their definition: the largest set of pairs in which each fits if the others do.
+//! Checks memoized comparison results against their definition: the largest set of pairs in which each pair is
+//! compatible if the others are.
 
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;

@@ -1,4 +1,4 @@
-//! Each rule of compatibility, in both directions.
+//! Tests of each compatibility rule, in both directions.
 
 use super::{ProtobufSchema, parse, parse_with, proto3, serialized};
 use crate::budget::WorkBudget;

@@ -1,4 +1,4 @@
-//! Input that is deep, wide or broken.
+//! Tests with input that is deep, wide or malformed.
 
 use std::sync::Arc;
 

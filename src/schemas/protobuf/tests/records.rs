@@ -1,4 +1,4 @@
-//! Records between JSON and bytes, beside prost-reflect's own mapping.
+//! Tests of record conversion between JSON and bytes, compared with prost-reflect's own mapping.
 
 use std::sync::Arc;
 

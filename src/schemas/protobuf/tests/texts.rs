@@ -1,4 +1,4 @@
-//! What is accepted and refused, and what is printed.
+//! Tests of which schemas are accepted or rejected, and how they are printed.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -85,7 +85,7 @@ mod tests {
     const NOW_MS: WallMillis = 100_000_000;
 
     /// The verdict on a file of 100 bytes that last changed 10 s ago, in a directory with 1,000 live bytes.
-    fn verdict((dead, expires_ms): (u64, WallMillis), dead_bytes: u64, is_saturated: bool) -> Option<RewriteReason> {
+    fn verdict(dead: u64, expires_ms: WallMillis, dead_bytes: u64, is_saturated: bool) -> Option<RewriteReason> {
         let changed_ms = NOW_MS - 10_000;
         let row = FileRow { stored: 100, live: 100 - dead, dead_since_ms: changed_ms, changed_ms, expires_ms };
         let rules = &MaintenanceRules::default();
@@ -98,15 +98,15 @@ mod tests {
     #[test]
     fn a_file_is_rewritten_when_the_directory_exceeds_its_bound() {
         let never = WallMillis::MAX;
-        assert_eq!([125, 126].map(|dead| verdict((25, never), dead, false)), [Some(Wanted), Some(Needed)]);
-        assert_eq!([350, 351].map(|dead| verdict((25, NOW_MS), dead, false)), [None, Some(Needed)], "it expires");
-        assert_eq!([3100, 3101].map(|dead| verdict((70, never), dead, true)), [None, Some(Needed)], "saturated");
-        assert_eq!(verdict((24, never), 9999, false), None);
+        assert_eq!([125, 126].map(|dead| verdict(25, never, dead, false)), [Some(Wanted), Some(Needed)]);
+        assert_eq!([350, 351].map(|dead| verdict(25, NOW_MS, dead, false)), [None, Some(Needed)], "it expires");
+        assert_eq!([3100, 3101].map(|dead| verdict(70, never, dead, true)), [None, Some(Needed)], "saturated");
+        assert_eq!(verdict(24, never, 9999, false), None);
     }
 
     #[test]
     fn a_file_that_is_nearly_dead_is_cheap_enough_for_a_saturated_disk() {
-        assert_eq!(verdict((90, WallMillis::MAX), 90, true), Some(Needed));
-        assert_eq!([125, 126].map(|dead| verdict((90, NOW_MS), dead, true)), [None, Some(Needed)]);
+        assert_eq!(verdict(90, WallMillis::MAX, 90, true), Some(Needed));
+        assert_eq!([125, 126].map(|dead| verdict(90, NOW_MS, dead, true)), [None, Some(Needed)]);
     }
 }

@@ -24,6 +24,14 @@ const COMMIT_OPS: usize = 8192;
 /// unsorted.
 const PACKED_BLOCKS_MIN: usize = 1024;
 
+/// A value file to be sealed in place.
+pub(super) struct StayingFile<'a> {
+    pub file: &'a UnsealedFile,
+    pub shares: &'a [LogShare],
+    /// Whether the file is to be sorted later, when the disk has spare capacity.
+    pub is_unsorted: bool,
+}
+
 /// The files whose rows are not committed yet.
 #[derive(Default)]
 pub(super) struct InPlaceFiles {
@@ -32,15 +40,15 @@ pub(super) struct InPlaceFiles {
 }
 
 impl InPlaceFiles {
-    /// Seals the batches that remain in `file`. If `is_unsorted` is set, the file is sorted later, when the disk has
-    /// spare capacity.
+    /// Seals the batches that remain in a file.
     pub(super) async fn add(
         &mut self,
         work: &mut Work<'_>,
         ledger: &mut Ledger,
-        (file, shares, is_unsorted): (&UnsealedFile, &[LogShare], bool),
+        staying: StayingFile<'_>,
         lifetimes: &Lifetimes,
     ) -> Result<(), StorageFailure> {
+        let StayingFile { file, shares, is_unsorted } = staying;
         let now_ms = work.env.wall_ms();
         let may_pack = work.store.may_pack.load(Ordering::Relaxed);
         let mut blocks = Vec::new();

@@ -37,7 +37,8 @@ struct MergeCandidate {
 pub(super) fn files_to_merge(
     work: &Work<'_>,
     ledger: &Ledger,
-    (scope, is_allowed): (MergeScope, &dyn Fn(FileNumber) -> bool),
+    scope: MergeScope,
+    is_allowed: &dyn Fn(FileNumber) -> bool,
     bytes_max: u64,
 ) -> Result<Option<(Vec<FileNumber>, u64)>, StorageFailure> {
     let is_in_scope = |fragment: &Fragment| match scope {

@@ -24,7 +24,7 @@ pub(in crate::engine) struct Purge {
 }
 
 enum PurgeStage {
-    Asked,
+    Requested,
     /// The value files up to this one are being closed and sealed.
     Sealing(FileNumber),
     /// These files are being rewritten.
@@ -33,7 +33,7 @@ enum PurgeStage {
 
 impl Purge {
     pub(in crate::engine) fn of(topics: BTreeSet<TopicId>) -> Purge {
-        Purge { topics, stage: PurgeStage::Asked, progress: (None, 0) }
+        Purge { topics, stage: PurgeStage::Requested, progress: (None, 0) }
     }
 
     pub(super) fn needs_sealing(&self) -> bool {
@@ -48,7 +48,7 @@ impl Purge {
     /// tombstone from before the purge was requested.
     pub(super) async fn advance(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
         let values = &work.store.values;
-        if matches!(self.stage, PurgeStage::Asked) {
+        if matches!(self.stage, PurgeStage::Requested) {
             // After a commit, the last file is the active one, even if it has just been created from a spare.
             work.commit(ledger, Edits::default()).await?;
             self.stage = PurgeStage::Sealing(values.end().file);

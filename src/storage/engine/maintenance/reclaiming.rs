@@ -44,8 +44,8 @@ pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -
     Ok(any)
 }
 
-/// Removes the first rows that `cut` covers. Returns their number, and the start of the rest of the range tombstone.
-/// `left` is the part of a row that remains after the previous tombstone of this commit.
+/// Removes the first rows that `tombstone` covers. Returns their number, and the start of the rest of the range
+/// tombstone. `left` is the part of a row that remains after the previous tombstone of this commit.
 fn apply_tombstone(
     work: &Work<'_>,
     tombstone: &Range<BatchId>,

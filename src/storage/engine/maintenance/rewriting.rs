@@ -74,7 +74,7 @@ pub(super) async fn rewrite(
     {
         rewrite.end = None;
         for ids in joined(logs[&log].ranges.clone()) {
-            is_complete = is_complete && rewrite.copy_range(work, ledger, ids, (group, &lifetime)).await?;
+            is_complete = is_complete && rewrite.copy_range(work, ledger, ids, group, &lifetime).await?;
         }
     }
     rewrite.output.finish(work, ledger).await
@@ -122,7 +122,8 @@ impl FileRewrite<'_> {
         work: &mut Work<'_>,
         ledger: &mut Ledger,
         mut ids: Range<BatchId>,
-        (group, lifetime): (FileGroup, &Lifetime),
+        group: FileGroup,
+        lifetime: &Lifetime,
     ) -> Result<bool, StorageFailure> {
         while !ids.is_empty() {
             for row in next_rows(work, &mut ids)?.into_iter().filter(|row| self.files.contains(&row.file())) {

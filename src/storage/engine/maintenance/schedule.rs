@@ -280,7 +280,7 @@ impl MaintenanceSchedule {
             |ledger: &Ledger, file| !self.postponed.contains_key(&file) && !work.is_costly_to_copy(ledger, file);
         while let Some(&tier) = ledger.changed_tiers.first() {
             let is_allowed = |file| is_allowed(ledger, file);
-            if let Some((files, _)) = files_to_merge(work, ledger, (MergeScope::Tier(tier), &is_allowed), bytes_max)? {
+            if let Some((files, _)) = files_to_merge(work, ledger, MergeScope::Tier(tier), &is_allowed, bytes_max)? {
                 return Ok(files);
             }
             ledger.changed_tiers.remove(&tier);
@@ -292,7 +292,7 @@ impl MaintenanceSchedule {
         let is_allowed = |file| is_allowed(ledger, file);
         if self.last_fragment.is_some_and(|last| now >= last + quiet * 3 / 2) {
             let bytes_max = bytes_max.min((2 * work.file_bytes()).saturating_sub(self.spent));
-            if let Some((files, bytes)) = files_to_merge(work, ledger, (MergeScope::All, &is_allowed), bytes_max)? {
+            if let Some((files, bytes)) = files_to_merge(work, ledger, MergeScope::All, &is_allowed, bytes_max)? {
                 self.spent += bytes;
                 return Ok(files);
             }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::in_place::InPlaceFiles;
+use super::in_place::{InPlaceFiles, StayingFile};
 use super::output::{SealedOutput, in_order};
 use super::placement::{FilePlacement, Placing, StayReason, busy_shares, is_most};
 use super::rules::Lifetimes;
@@ -45,12 +45,13 @@ struct SealingWindow {
 pub(super) async fn seal_files(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
-    (files, is_needed): (&[UnsealedFile], bool),
+    files: &[UnsealedFile],
+    is_needed: bool,
     holdings: &mut Holdings,
 ) -> Result<(), StorageFailure> {
     let mut sources = CopySources::default();
     sources.held = files.iter().map(|file| (file.number, work.store.held.take(file.number))).collect();
-    let mut window = SealingWindow::plan(work, ledger, files, (holdings, &sources));
+    let mut window = SealingWindow::plan(work, ledger, files, holdings, &sources);
     if !window.copy(work, ledger, sources, is_needed).await? {
         for SealingFile { placement, .. } in window.files.values_mut().filter(|it| it.is_copied_whole()) {
             *placement = FilePlacement::InPlace { reason: StayReason::Saturated, copied: BTreeSet::new() };
@@ -63,7 +64,8 @@ pub(super) async fn seal_files(
         match placement {
             FilePlacement::Copied { .. } => copied.push(*file),
             FilePlacement::InPlace { reason, .. } => {
-                in_place.add(work, ledger, (file, shares, *reason != StayReason::Needless), &window.lifetimes).await?;
+                let staying = StayingFile { file, shares, is_unsorted: *reason != StayReason::Needless };
+                in_place.add(work, ledger, staying, &window.lifetimes).await?;
             }
         }
     }
@@ -90,7 +92,8 @@ impl SealingWindow {
         work: &Work<'_>,
         ledger: &Ledger,
         files: &[UnsealedFile],
-        (holdings, sources): (&mut Holdings, &CopySources),
+        holdings: &mut Holdings,
+        sources: &CopySources,
     ) -> SealingWindow {
         let lifetimes = (work.rules.lifetimes)();
         let mut logs = BTreeMap::<LogNumber, u64>::new();

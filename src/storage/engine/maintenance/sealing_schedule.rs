@@ -219,7 +219,7 @@ impl SealingSchedule {
         // Data that cannot stay in place must not fall behind indefinitely.
         let is_late = taken.first().is_some_and(|file| work.env.now() >= file.begun + 3 * work.rules.seal_delay);
         work.class = if is_late && ledger.sealing.is_converted { IoClass::Immediate } else { work.class };
-        seal_files(work, ledger, (&taken, trigger == SealingTrigger::Needed), &mut self.holdings).await?;
+        seal_files(work, ledger, &taken, trigger == SealingTrigger::Needed, &mut self.holdings).await?;
         taken.iter().for_each(|file| _ = self.holdings.live.remove(&file.number));
         Ok(!taken.is_empty())
     }

@@ -63,7 +63,7 @@ pub(super) fn file_of(row: &BatchRow) -> FileNumber {
 /// Returns the first rows in `ids`, and advances `ids.start` past them.
 fn next_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<Vec<(BatchId, BatchRow)>, StorageFailure> {
     let mut rows = Vec::new();
-    visit_decoded(view, (Family::Batches, (key_of(ids.start), key_of(ids.end))), BatchRow::decode, |row| {
+    visit_decoded(view, Family::Batches, (key_of(ids.start), key_of(ids.end)), BatchRow::decode, |row| {
         rows.push(row);
         rows.len() < STEP_ROWS
     })?;

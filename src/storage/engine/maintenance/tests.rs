@@ -84,7 +84,7 @@ impl Rig {
         self.engine.write(write).await.unwrap();
     }
 
-    /// Runs the upkeep as the broker does.
+    /// Runs maintenance as the broker does.
     async fn wait(&self, seconds: u64) {
         for _ in 0..seconds {
             while self.engine.keep_up(rules()).await.unwrap() {}

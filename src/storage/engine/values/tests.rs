@@ -44,7 +44,8 @@ pub(in crate::engine) fn open_with(
     options: &EngineOptions,
 ) -> io::Result<(ValueLog, Vec<Vec<u8>>)> {
     let mut rows = Vec::new();
-    let log = ValueLog::open(&Env::real(), (Arc::new(KernelDisk), folder), options, from, &mut |group| {
+    let location = ValueLogLocation { disk: Arc::new(KernelDisk), folder };
+    let log = ValueLog::open(&Env::real(), location, options, from, &mut |group| {
         rows.push(group.to_vec());
         Ok(())
     })?;

@@ -40,11 +40,11 @@ struct Rig {
     log: PartitionLog,
 }
 
-type Told = tokio::sync::oneshot::Receiver<Result<(), StorageFailure>>;
+type OutcomeReceiver = tokio::sync::oneshot::Receiver<Result<(), StorageFailure>>;
 
-fn told() -> (impl FnOnce(Result<(), StorageFailure>) + Send + 'static, Told) {
-    let (tell, told) = tokio::sync::oneshot::channel();
-    (move |fate| drop(tell.send(fate)), told)
+fn completion() -> (impl FnOnce(Result<(), StorageFailure>) + Send + 'static, OutcomeReceiver) {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    (move |outcome| drop(sender.send(outcome)), receiver)
 }
 
 impl Place {
@@ -90,7 +90,7 @@ impl Rig {
         let checked = Checked::as_is(BatchHeader::parse(&batch).unwrap());
         let origin = AppendOrigin::Client;
         let incoming = Incoming { batch, checked, now_ms: 0, epoch, chunk_ms_max: 3, origin };
-        let (done, outcome) = told();
+        let (done, outcome) = completion();
         self.log.append_leader(incoming, 0, done).unwrap();
         outcome.await.unwrap().unwrap();
     }
@@ -98,33 +98,33 @@ impl Rig {
     /// Ends the transaction of a producer as leader.
     async fn end(&mut self, epoch: LeaderEpoch, producer_id: ProducerId, end: EndMarker) {
         let marker = TransactionMarker { producer_id, producer_epoch: 0, end, transaction_version: 1 };
-        let (done, outcome) = told();
+        let (done, outcome) = completion();
         self.log.append_marker(&marker, (epoch, 0, 3), 0, done).unwrap();
         outcome.await.unwrap().unwrap();
     }
 
     async fn follow(&mut self, epoch: LeaderEpoch, batches: Vec<Bytes>) {
         let fetched = FollowerBatches::check(batches.concat().into(), epoch).unwrap();
-        let (done, outcome) = told();
+        let (done, outcome) = completion();
         self.log.append_follower(fetched, (0, 0, 3), done).unwrap();
         outcome.await.unwrap().unwrap();
     }
 
     async fn cut(&mut self, to: Offset) -> Offset {
         let truncation = self.log.plan_truncation(to).prepare().unwrap();
-        let (done, outcome) = told();
+        let (done, outcome) = completion();
         let end = self.log.truncate(truncation, done).unwrap().unwrap();
         outcome.await.unwrap().unwrap();
         end
     }
 
     async fn restart(&mut self, at: Offset) {
-        let (done, outcome) = told();
+        let (done, outcome) = completion();
         self.log.restart_at(at, done).unwrap();
         outcome.await.unwrap().unwrap();
     }
 
-    /// Everything the log would tell, and what is stored.
+    /// Everything the log would report, and what is stored.
     fn print(&self) -> String {
         let mut stored: BTreeMap<Vec<u8>, Bytes> = BTreeMap::new();
         let range = (keys::batch(NUMBER, 0), keys::batches_end(NUMBER));
@@ -190,7 +190,7 @@ impl Model {
             rows.push(row);
             true
         };
-        visit_aborted(&rig.engine, NUMBER, (0, Offset::MAX), &mut keep).unwrap();
+        visit_aborted(&rig.engine, NUMBER, 0..Offset::MAX, &mut keep).unwrap();
         assert_eq!(rows, aborted);
         for from in (self.start..self.end).step_by(7) {
             self.check_read(log, from, &aborted);
@@ -214,13 +214,13 @@ impl Model {
 }
 
 impl Model {
-    /// A reader of committed records is told of every aborted transaction that has records among those it gets.
+    /// A reader of committed records is sent every aborted transaction that has records among those it gets.
     fn check_read(&self, log: &PartitionLog, from: Offset, aborted: &[AbortedTransaction]) {
-        let (batches, told) = match log.read(from, self.end, 1000, true) {
+        let (batches, reported) = match log.read(from, self.end, 1000, true) {
             Ok(batches) => {
                 let end = batches.last().map_or(from, |last| BatchHeader::parse(last).unwrap().next_offset());
-                let told = log.aborted(from, end);
-                (batches, told)
+                let reported = log.aborted(from, end);
+                (batches, reported)
             }
             Err(cold) => cold.run_committed().unwrap(),
         };
@@ -230,9 +230,13 @@ impl Model {
                 transaction.producer_id == header.producer_id && span.contains(&header.base_offset)
             };
             let expected = aborted.iter().find(holds).filter(|_| header.is_transactional());
-            assert_eq!(told.iter().find(holds).filter(|_| header.is_transactional()), expected, "{from} {header:?}");
+            assert_eq!(
+                reported.iter().find(holds).filter(|_| header.is_transactional()),
+                expected,
+                "{from} {header:?}"
+            );
         }
-        assert!(told.iter().all(|transaction| aborted.contains(transaction) && transaction.last_offset >= from));
+        assert!(reported.iter().all(|transaction| aborted.contains(transaction) && transaction.last_offset >= from));
     }
 }
 

@@ -35,7 +35,7 @@ impl LogSnapshot {
         // A transaction that was open before the extent is treated as committed, unless it is still open or was
         // aborted.
         committed.retain(|id, _| self.open_transactions.get(id).is_none_or(|first| *first >= live.start));
-        let visited = visit_aborted(&self.home.engine, self.number, (live.start, self.offsets.end), &mut |aborted| {
+        let visited = visit_aborted(&self.home.engine, self.number, live.start..self.offsets.end, &mut |aborted| {
             if aborted.first_offset < live.start {
                 committed.remove(&aborted.producer_id);
             }
@@ -94,7 +94,7 @@ impl LogSnapshot {
         mut bytes_max: u64,
         visit: &mut dyn FnMut(&BatchHeader, &Bytes),
     ) -> Result<(), String> {
-        let visited = self.home.engine.inspect(self.number, (from, to), &mut |base, stored| {
+        let visited = self.home.engine.inspect(self.number, from..to, &mut |base, stored| {
             let StoredBatch::Sound(batch) = stored else { return true };
             if let Some(header) = BatchHeader::parse(&batch).ok().filter(|it| base >= from && it.is_transactional()) {
                 visit(&header, &batch);

@@ -23,7 +23,7 @@ pub(super) async fn find_groups(
     expiring: &ExpiringLogs,
     report: &mut MoveReport,
 ) {
-    let versions = report.told("supported API versions", client.versions(Destination::Any).await);
+    let versions = report.ok_or_report("supported API versions", client.versions(Destination::Any).await);
     if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
         report.find(OLD_SOURCE, "the source does not support DescribeProducers");
     }
@@ -51,7 +51,8 @@ pub(super) async fn find_groups(
             }
         }
         if old_fetch.is_some() {
-            for group in report.told("group members", client.describe_groups(groups).await).unwrap_or_default() {
+            for group in report.ok_or_report("group members", client.describe_groups(groups).await).unwrap_or_default()
+            {
                 for member in group.members.iter().filter(|member| member.client_id == "sarama") {
                     report.find_at(OLD_CLIENTS, format!("group {}", group.listing.id), &member.client_host);
                 }
@@ -68,9 +69,9 @@ pub(super) async fn find_users(
     has_token_secret: bool,
     report: &mut MoveReport,
 ) {
-    let users = report.told("SCRAM users", source.describe_users(None).await).unwrap_or_default();
+    let users = report.ok_or_report("SCRAM users", source.describe_users(None).await).unwrap_or_default();
     let of_target = match target.filter(|_| !users.is_empty()) {
-        Some(target) => report.told("SCRAM users on the target", target.describe_users(None).await),
+        Some(target) => report.ok_or_report("SCRAM users on the target", target.describe_users(None).await),
         None => None,
     };
     let logins =
@@ -93,7 +94,7 @@ pub(super) async fn find_users(
         Err(error) => {
             use ErrorCode::{DelegationTokenAuthDisabled, DelegationTokenRequestNotAllowed};
             if ![DelegationTokenAuthDisabled, DelegationTokenRequestNotAllowed].contains(&error.code()) {
-                report.told::<()>("delegation tokens", Err(error));
+                report.ok_or_report::<()>("delegation tokens", Err(error));
             }
         }
     }

@@ -63,7 +63,7 @@ pub(super) async fn estimate(
     rate: Option<u64>,
     report: &mut MoveReport,
 ) {
-    let Some(sizes) = report.told(
+    let Some(sizes) = report.ok_or_report(
         "the size of the source's data, and whether ACLs hide any source topics",
         inventory.sizes.as_ref().map_err(Clone::clone),
     ) else {

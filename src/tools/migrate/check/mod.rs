@@ -64,7 +64,7 @@ pub async fn run(
         target::find([source, target], [&inventory, &theirs], &mut report).await;
         if let Some(broker) = theirs.cluster.brokers.first() {
             let described = target.describe_configs(&ConfigResource::Broker(broker.id)).await;
-            target_settings = report.told("target broker settings", described).flatten().unwrap_or_default();
+            target_settings = report.ok_or_report("target broker settings", described).flatten().unwrap_or_default();
         }
     }
     let retentions = judge_topics(source, &inventory, &mut report).await;
@@ -76,7 +76,7 @@ pub async fn run(
     clients::find_users(source, target.as_ref(), has_token_secret, &mut report).await;
 
     let readable = logs::probe(source, &inventory, &mut report).await;
-    let expiring = ExpiringLogs::find(source, (&inventory, &readable), &retentions, &mut report).await;
+    let expiring = ExpiringLogs::find(source, &inventory, &readable, &retentions, &mut report).await;
     clients::find_groups(source, &scope.groups, &expiring, &mut report).await;
     expiring.finish(&mut report);
     logs::estimate(source, &inventory, &readable, rate, &mut report).await;
@@ -112,7 +112,7 @@ async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report:
                 "DescribeConfigs on the cluster, the permission needed to read quotas and group settings",
             );
         }
-        quotas => report.quotas = report.told("quotas", quotas).map(|quotas| quotas.len()),
+        quotas => report.quotas = report.ok_or_report("quotas", quotas).map(|quotas| quotas.len()),
     }
     match source.describe_acls(&AclFilter::ALL).await {
         Ok(mut acls) => {
@@ -175,7 +175,7 @@ async fn judge_brokers(
     let mut last = Vec::new();
     for broker in inventory.cluster.brokers.iter().map(|broker| ConfigResource::Broker(broker.id)) {
         let described = source.describe_configs(&broker).await;
-        if let Some(described) = report.told("broker settings, plugins and super users", described).flatten() {
+        if let Some(described) = report.ok_or_report("broker settings, plugins and super users", described).flatten() {
             settings::judge_broker(report, &broker.to_string(), &described, of_target);
             last = described;
         }

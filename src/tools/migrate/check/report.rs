@@ -87,7 +87,7 @@ impl MoveReport {
     }
 
     /// Unwraps the response to a request that only the check needs. An error becomes a finding.
-    pub(super) fn told<T>(&mut self, what: &str, response: Result<T, ClientError>) -> Option<T> {
+    pub(super) fn ok_or_report<T>(&mut self, what: &str, response: Result<T, ClientError>) -> Option<T> {
         response.map_err(|error| self.find_at(UNCHECKED, what, error.code())).ok()
     }
 

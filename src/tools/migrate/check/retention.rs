@@ -33,7 +33,8 @@ pub(super) fn rules_of(settings: &[ConfigDescription]) -> RetentionSettings {
 impl ExpiringLogs {
     pub(super) async fn find(
         client: &KafkaClient,
-        (inventory, logs): (&TopicInventory, &ReadableLogs),
+        inventory: &TopicInventory,
+        logs: &ReadableLogs,
         rules: &BTreeMap<String, RetentionSettings>,
         report: &mut MoveReport,
     ) -> ExpiringLogs {
@@ -44,7 +45,7 @@ impl ExpiringLogs {
         let mut young = client.offsets_at(&times.collect(), Visible::Everything).await;
         let mut found = BTreeMap::new();
         for (name, log, rules) in limited() {
-            let first_young = young.remove(name).and_then(|offset| report.told("record timestamps", offset));
+            let first_young = young.remove(name).and_then(|offset| report.ok_or_report("record timestamps", offset));
             // -1 means that no record is recent enough.
             let first_young = first_young.map_or(log.start, |offset| if offset < 0 { log.end } else { offset });
             let sizes = inventory.sizes.iter().flat_map(BTreeMap::values).filter_map(|sizes| sizes.get(name));

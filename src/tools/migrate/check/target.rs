@@ -15,8 +15,10 @@ type TopicIds = BTreeMap<String, u128>;
 
 /// Adds the findings that prevent migrating the source's topics and ACLs to the target.
 pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicInventory; 2], report: &mut MoveReport) {
-    let ours = report.told("topic IDs", topic_ids(clients[0]).await);
-    if let Some((mut ours, mut theirs)) = ours.zip(report.told("topics on the target", topic_ids(clients[1]).await)) {
+    let ours = report.ok_or_report("topic IDs", topic_ids(clients[0]).await);
+    if let Some((mut ours, mut theirs)) =
+        ours.zip(report.ok_or_report("topics on the target", topic_ids(clients[1]).await))
+    {
         ours.retain(|name, _| source.topic(name).is_some());
         theirs.extend(target.hidden.iter().map(|name| (name.clone(), 0)));
         judge_names(&ours, &theirs, report);
@@ -49,7 +51,7 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
             Err(error) if error.code() == ErrorCode::SecurityDisabled => {
                 report.find(NO_AUTHORIZER, counted(acls, "ACL"));
             }
-            other => drop(report.told("authorizer on the target", other)),
+            other => drop(report.ok_or_report("authorizer on the target", other)),
         }
     }
 }

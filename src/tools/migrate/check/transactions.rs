@@ -36,7 +36,7 @@ pub(super) async fn find(
 ) {
     let mut held = Vec::new();
     for (name, stable) in offsets_at(client, &Vec::from_iter(logs.keys().cloned()), LATEST, Visible::Committed).await {
-        if report.told(WHAT, stable).is_some_and(|stable| stable < logs[&name].end) {
+        if report.ok_or_report(WHAT, stable).is_some_and(|stable| stable < logs[&name].end) {
             held.push(name);
         }
     }
@@ -48,7 +48,7 @@ pub(super) async fn find(
     evidence.is_list_complete &= listed.is_ok();
     let coordinated = match listed {
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => None,
-        listed => report.told(WHAT, listed),
+        listed => report.ok_or_report(WHAT, listed),
     };
     client.env().sleep(PAUSE).await;
     for (name, producer) in open_in(client, held, report).await {
@@ -73,7 +73,7 @@ async fn open_in(
 ) -> Vec<(PartitionName, PartitionProducer)> {
     let mut open = Vec::new();
     for (name, producers) in client.describe_producers(partitions).await {
-        let producers = report.told(WHAT, producers).unwrap_or_default().into_iter();
+        let producers = report.ok_or_report(WHAT, producers).unwrap_or_default().into_iter();
         open.extend(producers.filter(|it| it.transaction_start.is_some()).map(|it| (name.clone(), it)));
     }
     open
