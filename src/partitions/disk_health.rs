@@ -89,8 +89,8 @@ pub(crate) struct DiskHealth {
     pub work_added: watch::Sender<()>,
     /// The replicas whose logs were set aside and that are waiting for another leader; `None` before the first image.
     pub missing_logs: Mutex<Option<BTreeSet<TopicIdPartition>>>,
-    /// True if any log has been missing since startup. If not, empty logs were created by an unclean start or an older
-    /// version.
+    /// True if, at any time since startup, a replica had no log because its log may have been set aside. If not, empty
+    /// logs were created by an unclean start or an older version.
     pub has_missed_logs: AtomicBool,
     /// When another broker last read from this one for a repair.
     pub last_repair_read: Mutex<Option<Instant>>,

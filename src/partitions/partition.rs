@@ -144,7 +144,7 @@ struct TierState {
     span: Option<Arc<IndexedSpan>>,
     /// The bucket may hold records that `remote` lacks: see `TierStanding::awaits_manifest`.
     awaits_manifest: bool,
-    /// `awaits_manifest` has been true since this replica last began an epoch as leader.
+    /// `awaits_manifest` has been true at some point since this replica last began an epoch as leader.
     has_awaited_manifest: bool,
     /// On the leader: since when records have been waiting for upload, and since when the upload has been due.
     waiting_since_ms: Option<WallMillis>,

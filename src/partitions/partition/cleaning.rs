@@ -1,8 +1,8 @@
 //! Incremental compaction of one partition, while the partition serves clients.
 //!
 //! Invariants: records are read and filtered without the partition's lock and off the async workers; the lock is held
-//! only while one rewritten chunk is queued. A step is on disk before the next one begins, so producers wait for at
-//! most one chunk.
+//! while one rewritten chunk is queued. A step is on disk before the next one begins, so producers wait for at most one
+//! chunk.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 //! * A truncated group at the end of the last file, which is a torn write. If changing one byte of its header makes it
 //!   valid, that byte was corrupted instead.
 //! * A last group that was written over zeros and lacks a sector, unless one changed byte explains its checksum.
-//! * An invalid group that no later group records as having been synced.
+//! * An invalid group in the last file that no later group records as having been synced.
 //! * The last group of a reused file, unless one small change explains it. The stale bytes after it are not reported at
 //!   all.
 
