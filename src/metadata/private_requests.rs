@@ -38,7 +38,9 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Serialize, Deserialize)]
 enum PrivateRequest {
     Usage { broker: i32, usage: BrokerUsage },
-    AdminRequest(BalancingRequest),
+    /// Controllers of earlier versions expect this tag.
+    #[serde(rename = "Inquiry")]
+    Balancing(BalancingRequest),
     Mirror { name: String, change: MirrorChange },
     Order(JobRequest),
     Tier(TierChange),
@@ -52,7 +54,7 @@ impl PrivateRequest {
     /// The feature whose records the request writes.
     fn feature(&self) -> Option<&'static GatedFeature> {
         match self {
-            PrivateRequest::Usage { .. } | PrivateRequest::AdminRequest(_) | PrivateRequest::Resign(_) => None,
+            PrivateRequest::Usage { .. } | PrivateRequest::Balancing(_) | PrivateRequest::Resign(_) => None,
             PrivateRequest::Mirror { .. } | PrivateRequest::MirrorEdit(_) => Some(&MIRRORING),
             PrivateRequest::Order(_) | PrivateRequest::ArchiveOrders(_) => Some(&ERASURE),
             PrivateRequest::Tier(_) | PrivateRequest::Manifest(_) => Some(&TIERING),
@@ -93,7 +95,7 @@ impl Metadata {
     /// Returns the active controller's balancing plan and its progress.
     pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
-        match self.send_privately(PrivateRequest::AdminRequest(request)).await {
+        match self.send_privately(PrivateRequest::Balancing(request)).await {
             Ok(PrivateResponse::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
@@ -209,7 +211,7 @@ impl Metadata {
                 }
                 Ok(PrivateResponse::Noted)
             }
-            PrivateRequest::AdminRequest(query) => {
+            PrivateRequest::Balancing(query) => {
                 let report = tasks.balancer.respond(env, || self.image(), query).await;
                 Ok(PrivateResponse::Report(Box::new(report.ok_or_else(not_controller)?)))
             }
@@ -273,4 +275,15 @@ pub async fn edit_mirror(metadata: &Metadata, name: &str, edit: MirrorEdit) -> R
     let response = metadata.send_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
     let PrivateResponse::Changed(end) = response else { return Err(other_release()) };
     metadata.receive_until(end).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_balancing_request_has_the_tag_that_earlier_versions_read() {
+        let json = serde_json::to_string(&PrivateRequest::Balancing(BalancingRequest::default())).unwrap();
+        assert!(json.starts_with(r#"{"Inquiry":"#), "{json}");
+    }
 }
